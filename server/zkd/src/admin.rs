@@ -6,6 +6,7 @@
 mod archives;
 mod front;
 mod reset;
+mod socket;
 mod subtree;
 
 use std::path::PathBuf;
@@ -39,8 +40,8 @@ pub(crate) use reset::Reset;
 use crate::config::Listen;
 use crate::follow::report::{self, Paths};
 use crate::follow::requests;
-use crate::ports::listener;
-use crate::start::{self, Membership};
+use crate::membership::{self, Membership};
+use crate::sockets;
 
 /// Maximum number of simultaneous calls on one connection. The operator makes one call at a time.
 const STREAMS_MAX: u32 = 4;
@@ -63,7 +64,7 @@ pub(crate) async fn serve(
     resets: mpsc::Sender<Reset>,
 ) -> anyhow::Result<()> {
     let Some(managed) = members.managed() else {
-        let socket = start::admin_socket(&data_dir).context("cannot listen on the admin socket")?;
+        let socket = socket::admin_socket(&data_dir).context("cannot listen on the admin socket")?;
         let service = AdminServer::new(Service {
             disk,
             config_hash: String::new(),
@@ -77,7 +78,7 @@ pub(crate) async fn serve(
             .await
             .context("cannot serve the admin API");
     };
-    let credentials = Arc::new(start::credentials(managed));
+    let credentials = Arc::new(membership::credentials(managed));
     let service = AdminServer::new(Service {
         disk,
         config_hash: managed.config_hash.clone(),
@@ -88,7 +89,7 @@ pub(crate) async fn serve(
     let routes = Routes::new(service.max_decoding_message_size(MESSAGE_BYTES_MAX)).into_axum_router();
     let routes = Routes::from(routes.layer(from_fn_with_state(credentials.clone(), guard)));
     let listen = Listen { host: None, port: managed.admin_port };
-    let socket = listener::bind(&listen)
+    let socket = sockets::bind(&listen)
         .await
         .with_context(|| format!("cannot listen for the operator on {listen}"))?;
     let incoming = tls_incoming(socket, move || credentials.server(), None, None, None);

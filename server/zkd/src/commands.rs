@@ -14,7 +14,6 @@ mod member;
 mod prune;
 mod reach;
 mod recover;
-mod replay;
 mod report;
 mod restore;
 mod source;
@@ -35,9 +34,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use crate::config;
+use crate::existing_data::replay::InspectError;
 
 pub use folder::Folder;
-pub(crate) use recover::finish_recovery;
 pub use report::{Artifact, Failure, Reason, Report};
 
 /// The one-shot commands of `zkd`.
@@ -112,9 +111,7 @@ fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
     let _ = out.flush();
     match inspected {
         Ok(()) => ExitCode::SUCCESS,
-        Err(inspect::InspectError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            ExitCode::SUCCESS
-        }
+        Err(InspectError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(flaw) => {
             let cause = flaw.source().map(|cause| format!(": {cause}")).unwrap_or_default();
             eprintln!("{flaw}{cause}");

@@ -19,6 +19,7 @@ mod secrecy;
 mod security;
 mod settings;
 mod start_scripts;
+mod whitelist;
 mod zoo_cfg;
 
 #[cfg(test)]
@@ -29,8 +30,9 @@ use std::env;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
-pub use arguments::{Arguments, CommandLine};
+pub use arguments::Arguments;
 pub use check::{Report, check};
+pub(crate) use follow::KEY as FOLLOW_KEY;
 pub use follow::{Followed, OldServer};
 pub(crate) use live::Live;
 pub use managed::{Managed, PeerTls};
@@ -39,13 +41,16 @@ pub use security::{
     ClientAuth, HostNames, Password, QuorumTls, Sasl, Security, Store, StoreKind, Tls, Versions,
 };
 pub use settings::Origin;
+pub use whitelist::Whitelist;
 use zke_front::options::Options;
 pub use zke_wire::{Address, Host, Listen, Role, Server, ServerId};
 
 use crate::files::text_file::{self, NotUtf8};
-use crate::monitoring::four_letter::Whitelist;
 use settings::Settings;
 use zoo_cfg::Trusted;
+
+/// The size of a log segment. ZooKeeper preallocates the same size.
+pub(crate) const LOG_SEGMENT_BYTES: u64 = 64 << 20;
 
 /// All settings, as they are when the process starts.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,5 +1,9 @@
 //! The state of this process besides its clients' connections, for the listener and for monitoring.
 
+pub mod cached_stats;
+pub(crate) mod insight;
+pub(crate) mod recent;
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::{Duration, Instant};
@@ -15,11 +19,11 @@ use zke_net::slots::ConnectionSlots;
 use zke_net::work_limiter::WorkLimiter;
 use zke_tree::Term;
 
+use self::cached_stats::CachedStats;
+use self::insight::Insight;
 use crate::access::Access;
 use crate::config::{Config, Listen, Live};
 use crate::files::followed_files::FollowedFiles;
-use crate::monitoring::insight::Insight;
-use crate::monitoring::view::CachedStats;
 use crate::process::{logging, open_files};
 
 /// ZooKeeper's initial trace mask: client requests, server packets, sessions and warnings.

@@ -4,3 +4,5 @@ pub(crate) mod conversion;
 pub mod keeper_node;
 pub(crate) mod neighbours;
 pub(crate) mod old_data;
+pub(crate) mod recovery;
+pub(crate) mod replay;

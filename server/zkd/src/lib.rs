@@ -1,13 +1,14 @@
 //! The daemon: it serves clients, probes and administrators, and is a member of the ensemble.
 //!
 //! The path of a client: [`ports::listener`] accepts the connection, [`ports::accept`] does TLS and passes the
-//! connection to `server/front`, on one of the threads of [`ports::workers`].
+//! connection to `server/front`, on one of the threads of [`process::workers`].
 
 // The future of a client connection nests more than 128 types.
 #![recursion_limit = "256"]
 
 pub mod access;
 mod admin;
+pub mod command_line;
 pub mod commands;
 pub mod config;
 pub mod daemon;
@@ -16,8 +17,10 @@ mod files;
 mod follow;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
+mod membership;
 pub mod monitoring;
 pub mod ports;
 pub mod process;
+pub mod sockets;
 pub mod start;
 pub mod tls;

@@ -10,10 +10,11 @@ use std::process::{Command, ExitCode};
 use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::access::kerberos;
-use zkd::commands;
-use zkd::config::{Arguments, CommandLine, Config, Ensemble};
+use zkd::command_line::CommandLine;
+use zkd::config::{Arguments, Config, Ensemble};
+use zkd::process::shutdown::StopReason;
 use zkd::process::{logging, open_files};
-use zkd::start::{self, StopReason};
+use zkd::{commands, start};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

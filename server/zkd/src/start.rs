@@ -4,51 +4,41 @@
 //! The admin API has one too, because callers with few permissions, such as backups, can keep its thread busy.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::collections::BTreeMap;
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use rustix::fs::Mode;
-use tokio::net::{TcpListener, UnixListener, UnixSocket};
+use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use zke_admin::roles::Identities;
 use zke_consensus::runtime::clock::SystemClock;
-use zke_consensus::transport::grpc::{Credentials, GrpcTransport, PemFiles, Security, SharedTransport};
-use zke_consensus::{
-    Configured, Drivers, InitialServer, MemberHandle, Options, PeerNode, Setup, StartError, TokioRuntime,
-    serve_members,
-};
+use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
+use zke_consensus::{Drivers, MemberHandle, Options, Setup, StartError, TokioRuntime, serve_members};
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::telemetry::audit::Audit;
 use zke_front::telemetry::stats::Stats;
 use zke_net::causes::chain;
 use zke_storage::{DiskState, Identity, RealDisk, StorageError};
-use zke_tree::{EnsembleId, MemberId, newest_apply_level};
+use zke_tree::newest_apply_level;
 
 use crate::access::Access;
 use crate::admin::{self, Disk, Front};
-use crate::commands::finish_recovery;
-use crate::config::{
-    BindRetry, Callers, Config, Ensemble as Members, Listen, Loaded, Managed, PeerListenConfig, PeerTls,
-    QuorumTls, Role, Server, ServerId,
-};
+use crate::config::{Config, LOG_SEGMENT_BYTES, Loaded};
 use crate::daemon::Daemon;
 use crate::existing_data::neighbours::Neighbours;
+use crate::existing_data::recovery::finish_recovery;
 use crate::existing_data::{conversion, keeper_node, old_data};
-use crate::follow;
+use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
 use crate::monitoring::{http, metrics};
 use crate::ports::accept::PortProtocol;
-use crate::ports::workers::{self, Workers};
 use crate::ports::{listener, peer_port, reconfig_ports};
+use crate::process::shutdown::StopReason;
+use crate::process::workers::{self, Workers};
 use crate::process::{container, logging, shutdown};
-use crate::tls::{TlsError, member};
+use crate::{follow, sockets};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -62,27 +52,10 @@ const ADMIN_THREADS: usize = 1;
 /// The number of threads that accept clients and serve probes and administrators, which needs little CPU. A panic
 /// ends only the task that panicked, as on the threads that serve clients.
 const FRONT_THREADS: usize = 1;
-/// The size of a log segment. ZooKeeper preallocates the same size.
-pub(crate) const LOG_SEGMENT_BYTES: u64 = 64 << 20;
-/// The member name of a standalone server.
-pub(crate) const ALONE_NAME: &str = "server";
-/// The socket of the admin API without an operator. Write permission on the file grants access.
-const ADMIN_SOCKET: &str = "admin.sock";
-/// The accept queue of that socket. Only local commands connect to it.
-const ADMIN_BACKLOG: u32 = 128;
 /// Time limit for stopping Raft, whose last flush never ends on a disk that hangs. Unacknowledged writes may be lost.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(1);
 /// Time limit for writing the rest of the audit log at shutdown. Its queue holds at most one second of writes.
 const AUDIT_DEADLINE: Duration = Duration::from_secs(1);
-
-/// Why a server ended without an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopReason {
-    /// The server received a signal to stop.
-    Stopped,
-    /// The server must restart: on request, or because its disk now has a new member identity.
-    Restart,
-}
 
 /// Runs a server until it is asked to stop, or cannot continue. Without an error, the log is written when this returns.
 pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
@@ -154,7 +127,7 @@ async fn serve(
     // A socket belongs to the runtime that binds it. Heartbeats must not wait for the runtime of the clients, nor stop
     // with it.
     let own = members.clone();
-    let binding = raft.spawn(async move { own.bind().await });
+    let binding = raft.spawn(async move { bind_peer_port(&own).await });
     let Some(bound) = signalled.run_until_cancelled(binding).await else { return Ok(StopReason::Stopped) };
     let peers = bound.context("cannot open the port for other servers")??;
     let (disk, log_disk) =
@@ -285,6 +258,12 @@ async fn serve(
     outcome
 }
 
+/// Opens the port for other members; `None` for a standalone server.
+async fn bind_peer_port(members: &Membership) -> anyhow::Result<Option<TcpListener>> {
+    let Some((address, retry)) = members.peer_address() else { return Ok(None) };
+    peer_port::bind(&address, retry).await.map(Some)
+}
+
 /// Opens the ports for clients.
 async fn client_ports(config: &Config) -> anyhow::Result<Vec<(TcpListener, PortProtocol)>> {
     let plain = match (config.security.requires_tls, config.security.unified) {
@@ -296,7 +275,7 @@ async fn client_ports(config: &Config) -> anyhow::Result<Vec<(TcpListener, PortP
     let mut client_ports = Vec::new();
     for (listen, protocol) in wanted {
         let Some(listen) = listen else { continue };
-        let socket = listener::bind(listen).await;
+        let socket = sockets::bind(listen).await;
         let socket = socket.with_context(|| format!("cannot listen for clients on {listen}"))?;
         tracing::info!(address = %listen, entrance = ?protocol, "waiting for clients");
         client_ports.push((socket, protocol));
@@ -394,11 +373,6 @@ fn setup(
     }
 }
 
-/// Returns the id of a new ensemble. It is never zero.
-pub(crate) fn random_ensemble_id() -> EnsembleId {
-    EnsembleId(rand::random::<u128>().max(1).to_be_bytes())
-}
-
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
 async fn first_start(member: MemberHandle, members: Membership, neighbours: Neighbours, wait_max: Duration) {
     if members.managed().is_some() {
@@ -413,183 +387,4 @@ async fn first_start(member: MemberHandle, members: Membership, neighbours: Neig
     }
     member.find_ensemble(&listed).await;
     member.compare_with_file().await;
-}
-
-fn own_server(my_id: ServerId, servers: &[Server]) -> &Server {
-    servers.iter().find(|server| server.id == my_id).expect("a configuration names its own server")
-}
-
-/// The ensemble that this process belongs to, and how its members identify each other.
-#[derive(Clone)]
-pub(crate) enum Membership {
-    Alone,
-    Servers {
-        my_id: ServerId,
-        servers: Vec<Server>,
-        listening: PeerListenConfig,
-        tls: Option<Box<QuorumTls>>,
-    },
-    Managed(Arc<Managed>),
-}
-
-impl Membership {
-    fn of(config: &Config) -> Membership {
-        match &config.ensemble {
-            Members::Standalone => Membership::Alone,
-            Members::Managed(managed) => Membership::Managed(Arc::new(managed.clone())),
-            Members::ZooCfg { my_id, servers, listening, tls } => Membership::Servers {
-                my_id: *my_id,
-                servers: servers.clone(),
-                listening: *listening,
-                tls: tls.clone(),
-            },
-        }
-    }
-
-    /// Returns who maintains the configuration that clients see.
-    fn configured(&self, config: &Config) -> Configured {
-        match self {
-            Membership::Alone => Configured::Nowhere,
-            Membership::Servers { servers, .. } => Configured::ByClients { first: servers.clone() },
-            Membership::Managed(_) => {
-                let listen = config.clients.as_ref().or(config.security.secure_clients.as_ref());
-                listen
-                    .map_or(Configured::Nowhere, |listen| Configured::ByOperator { client_port: listen.port })
-            }
-        }
-    }
-
-    pub(crate) fn managed(&self) -> Option<&Managed> {
-        match self {
-            Membership::Managed(managed) => Some(managed),
-            Membership::Alone | Membership::Servers { .. } => None,
-        }
-    }
-
-    fn own_node(&self) -> PeerNode {
-        match self {
-            Membership::Alone => PeerNode { name: ALONE_NAME.to_owned(), address: String::new() },
-            Membership::Servers { my_id, servers, .. } => {
-                PeerNode::of(&own_server(*my_id, servers).without_zones())
-            }
-            Membership::Managed(managed) => {
-                PeerNode { name: managed.pod.clone(), address: managed.peer_address.to_string() }
-            }
-        }
-    }
-
-    /// The servers that create an ensemble without an operator.
-    fn listed(&self) -> Vec<InitialServer> {
-        let listed = |server: &Server| InitialServer {
-            node: PeerNode::of(&server.without_zones()),
-            votes: server.role == Role::Participant,
-        };
-        match self {
-            Membership::Managed(_) => Vec::new(),
-            Membership::Alone => vec![InitialServer { node: self.own_node(), votes: true }],
-            Membership::Servers { servers, .. } => servers.iter().map(listed).collect(),
-        }
-    }
-
-    /// Refuses a disk that the configuration does not describe, because the server would never find a quorum. `known`
-    /// are the members that the disk has recorded.
-    fn expect_own_disk(&self, disk: MemberId, known: &BTreeMap<MemberId, PeerNode>) -> anyhow::Result<()> {
-        match (self, known.get(&disk).map(|node| node.name.as_str())) {
-            (Membership::Servers { my_id, .. }, Some(name)) if name != self.own_node().name => bail!(
-                "this disk belongs to {name}, but its file myid says {my_id}: a disk keeps its number. Correct myid; or, if \
-                 the directory is a copy, start with a new one that has only the myid"
-            ),
-            (Membership::Alone, Some(name)) if known.len() > 1 => bail!(
-                "this disk belongs to {name} of an ensemble of {} servers, but the configuration describes a standalone \
-                 server. Add the server.N lines; or, if the other servers are lost, see zkd recover --help",
-                known.len()
-            ),
-            _ => Ok(()),
-        }
-    }
-
-    /// Opens the port for other members; `None` for a standalone server.
-    async fn bind(&self) -> anyhow::Result<Option<TcpListener>> {
-        let Some((address, retry)) = self.peer_address() else { return Ok(None) };
-        peer_port::bind(&address, retry).await.map(Some)
-    }
-
-    fn peer_address(&self) -> Option<(Listen, BindRetry)> {
-        let (host, port, retry) = match self {
-            Membership::Alone => return None,
-            Membership::Servers { my_id, servers, listening, .. } => {
-                let own = &own_server(*my_id, servers).peer;
-                let host = (!listening.everywhere).then(|| own.host.clone());
-                (host, own.port, listening.retry)
-            }
-            Membership::Managed(managed) => (None, managed.peer_port, BindRetry::default()),
-        };
-        Some((Listen { host, port }, retry))
-    }
-
-    fn security(&self) -> Result<Security, TlsError> {
-        Ok(match self {
-            Membership::Servers { listening: PeerListenConfig { callers: Callers::Private, .. }, .. } => {
-                tracing::warn!(
-                    "the servers use plain text: everybody who reaches their port from a private address can read and \
-                     change all data. Do not publish that port, or set sslQuorum=true and name certificates"
-                );
-                Security::PrivateNetworks
-            }
-            Membership::Alone | Membership::Servers { tls: None, .. } => Security::Plain,
-            Membership::Servers { tls: Some(tls), .. } => {
-                Security::Stores(Arc::new(member::load(QuorumTls::clone(tls))?))
-            }
-            Membership::Managed(managed) => match std::fs::File::open(&managed.tls.key) {
-                // A single member would be ready, but the operator could neither reach it nor correct its pod.
-                Err(source) if source.kind() == io::ErrorKind::PermissionDenied => {
-                    return Err(TlsError::Read { path: managed.tls.key.clone(), source });
-                }
-                _ => Security::Tls(Arc::new(credentials(managed))),
-            },
-        })
-    }
-}
-
-/// The certificates of a pod, read from their files each time they are needed.
-pub(crate) fn credentials(managed: &Managed) -> Credentials {
-    let files = managed.tls.clone();
-    Credentials {
-        identities: Identities::new(&managed.namespace, &managed.ensemble),
-        load: Box::new(move || load(&files)),
-    }
-}
-
-fn load(files: &PeerTls) -> io::Result<PemFiles> {
-    let read = |path: &Path| {
-        std::fs::read(path)
-            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
-    };
-    let lowest_issue = match std::fs::read_to_string(&files.lowest_issue) {
-        Ok(text) => text.trim().parse().map_err(io::Error::other)?,
-        // An operator of the previous release does not write this file.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-        Err(error) => return Err(error),
-    };
-    Ok(PemFiles {
-        ca: read(&files.ca)?,
-        certificate: read(&files.certificate)?,
-        key: read(&files.key)?,
-        lowest_issue,
-    })
-}
-
-/// Opens the socket of the admin API in a data directory. Deletes the socket of a killed process first: the lock of the
-/// directory ensures that no other process uses it.
-pub(crate) fn admin_socket(data_dir: &Path) -> io::Result<UnixListener> {
-    let path = data_dir.join(ADMIN_SOCKET);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let socket = UnixSocket::new_stream()?;
-    // A caller can read all data, so the umask must not decide. Linux creates the file with the mode of the socket.
-    rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
-    socket.bind(&path)?;
-    socket.listen(ADMIN_BACKLOG)
 }

@@ -18,10 +18,9 @@ use zke_zookeeper_files::{
 
 use super::ReportTo;
 use super::folder::storage;
-use super::inspect::InspectError;
-use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::target::expect_empty;
+use crate::existing_data::replay::{InspectError, replayed};
 
 /// The limits of the path "", which ZooKeeper refuses when it loads a snapshot.
 const ROOT_QUOTA: &str = "/zookeeper/quota/zookeeper_limits";

@@ -22,7 +22,8 @@ use super::report::{Failure, Outcome, Reason, Report, ZooKeeper};
 use super::restore::because;
 use super::source::{Files, Source};
 use super::target::{expect_empty, is_same};
-use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
+use crate::config::LOG_SEGMENT_BYTES;
+use crate::membership::{ALONE_NAME, random_ensemble_id};
 
 /// Bytes that are encoded before they are sent.
 const STEP_BYTES: usize = 256 << 10;

@@ -4,7 +4,7 @@
 //! would prevent a start. It prints paths and sizes, but no client data and no passwords.
 
 use std::fmt::{self, Display};
-use std::io::{self, Read as _, Write};
+use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -12,11 +12,12 @@ use zke_storage::log::{LogInspection, SegmentFacts};
 use zke_storage::{
     Disk, Entry, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore, StorageError,
 };
-use zke_tree::{Command, FollowStep, Proposal, SnapshotReader, State, WriteOp};
+use zke_tree::{Command, FollowStep, Proposal, WriteOp};
+
+use crate::existing_data::replay::{InspectError, read_snapshot};
 
 /// Entries are read from the files in pieces of this size.
 const ENTRIES_BYTES: usize = 4 << 20;
-const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone, Args)]
 pub struct Inspect {
@@ -28,27 +29,6 @@ pub struct Inspect {
     /// Print every entry of the log
     #[arg(long)]
     entries: bool,
-}
-
-/// Why an inspection failed.
-#[derive(Debug, thiserror::Error)]
-pub enum InspectError {
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    #[error(
-        "snapshot of entry {last}: its checksums are correct, but this build cannot read its content: {problem}"
-    )]
-    Snapshot { last: u64, problem: String },
-    #[error(
-        "entry {index} of the log has a correct checksum, but this build cannot read its content: {problem}"
-    )]
-    Entry { index: u64, problem: String },
-    #[error(
-        "the log begins after entry {purged}, but no snapshot contains all entries up to it: some are lost"
-    )]
-    Gap { purged: u64 },
-    #[error("cannot list the directory or print the result")]
-    Io(#[from] io::Error),
 }
 
 impl Inspect {
@@ -119,25 +99,6 @@ fn print_snapshots(out: &mut impl Write, disk: &ReadOnlyDisk) -> Result<Option<L
         )?;
     }
     Ok(snapshots.first().copied())
-}
-
-pub(super) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, InspectError> {
-    let flaw =
-        |problem: &dyn Display| InspectError::Snapshot { last: last.index, problem: problem.to_string() };
-    let mut content = store.read(last)?;
-    let mut state = SnapshotReader::new();
-    let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES];
-    loop {
-        let read = content.read(&mut chunk).map_err(|error| {
-            // The reader wraps errors of the storage.
-            let storage = error.get_ref().and_then(|inner| inner.downcast_ref::<StorageError>());
-            storage.map_or_else(|| flaw(&error), |storage| InspectError::Storage(storage.clone()))
-        })?;
-        if read == 0 {
-            return state.finish().map_err(|error| flaw(&error));
-        }
-        state.feed(&chunk[..read]).map_err(|error| flaw(&error))?;
-    }
 }
 
 /// Prints the unfinished and staged files.

@@ -2,20 +2,17 @@
 //!
 //! Without `--accept-data-loss` it only describes the server's data. The old files stay in the directory.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zke_consensus::{OldSessions, PeerNode, StartError, stage_recovery};
 use zke_storage::{DiskState, Identity, RealDisk};
 
 use super::ReportTo;
 use super::folder::storage;
-use super::inspect::InspectError;
-use super::replay::replayed;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::target::is_same;
-use crate::start::random_ensemble_id;
+use crate::existing_data::replay::replayed;
+use crate::membership::random_ensemble_id;
 
 #[derive(Debug, Clone, Args)]
 pub struct Recover {
@@ -79,28 +76,4 @@ const NEXT: &str = "Start this server, and wait until it logs \"waiting for clie
 fn open(dir: &Path) -> Outcome<RealDisk> {
     dir.read_dir().map_err(|error| Failure::io(format_args!("open {}", dir.display()), &error))?;
     RealDisk::open(dir).map_err(|error| storage(&error))
-}
-
-/// Carries out the recovery or conversion that the disk was prepared for, if any. A server calls this before it starts
-/// as `node`, so that only one copy of the tree is in memory at a time.
-pub(crate) fn finish_recovery(
-    disk: &RealDisk,
-    log_disk: &RealDisk,
-    node: PeerNode,
-) -> Result<(), StartError> {
-    let Some(old) = Identity::load(disk)? else { return Ok(()) };
-    let sessions = match old.state {
-        DiskState::Recovering => OldSessions::End,
-        DiskState::Converting => OldSessions::Keep,
-        _ => return Ok(()),
-    };
-    old.finish_recovery(disk, log_disk, |member| {
-        let state = replayed(disk, log_disk, &old).map_err(|flaw| match flaw {
-            InspectError::Storage(error) => StartError::Storage(error),
-            flaw => StartError::Recovery(io::Error::other(flaw)),
-        })?;
-        tracing::warn!(zxid = %state.last_zxid(), ?sessions, "beginning a new ensemble with the data up to this zxid");
-        stage_recovery(disk, state, member, node, sessions)
-            .map_err(|error| StartError::Recovery(io::Error::other(error)))
-    })
 }

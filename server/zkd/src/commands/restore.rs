@@ -22,8 +22,9 @@ use super::folder::storage;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::subtree::Subtree;
 use super::target::expect_empty;
+use crate::config::LOG_SEGMENT_BYTES;
 use crate::files::checksum::{ChecksumMismatch, VerifyingReader};
-use crate::start::{ALONE_NAME, LOG_SEGMENT_BYTES, random_ensemble_id};
+use crate::membership::{ALONE_NAME, random_ensemble_id};
 
 #[derive(Debug, Clone, Args)]
 pub struct Restore {

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::config::{Arguments, Config};
 use crate::existing_data::neighbours::SRVR_BYTES_MAX;
-use crate::ports::listener;
+use crate::sockets;
 
 /// Time limit for the connection, and again for the answer. Docker waits 30 s for a health check by default.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ fn ask(arguments: &Arguments) -> Result<String> {
 }
 
 pub(super) fn connect(address: impl ToSocketAddrs) -> Result<TcpStream> {
-    let address = listener::preferred(address.to_socket_addrs()?).context("the name has no address")?;
+    let address = sockets::preferred(address.to_socket_addrs()?).context("the name has no address")?;
     Ok(TcpStream::connect_timeout(&address, LIMIT)?)
 }
 

@@ -7,7 +7,7 @@ use zke_wire::{Address, Host, parse_port};
 use super::settings::{Setting, Settings};
 use super::{ConfigError, HostNames, QuorumTls, Store, Tls};
 
-pub(super) const KEY: &str = "zke.follow";
+pub(crate) const KEY: &str = "zke.follow";
 const CLIENT_PORT: u16 = 2181;
 
 #[derive(Debug, Clone, PartialEq)]

@@ -8,7 +8,7 @@ use tracing_subscriber::EnvFilter;
 use super::settings::Settings;
 use super::zoo_cfg::read_limit;
 use super::{Config, ConfigError, read_text};
-use crate::monitoring::four_letter::Whitelist;
+use crate::config::whitelist::Whitelist;
 
 /// The settings that change without a restart. Each field has the meaning of the same field in [`Config`].
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 use zke_consensus::{InitialServer, MemberHandle};
 use zke_storage::{Identity, RealDisk};
 
-use crate::start::{StopReason, random_ensemble_id};
+use crate::membership::random_ensemble_id;
+use crate::process::shutdown::StopReason;
 
 /// Converts a standalone disk. A disk without data becomes blank. A disk with data begins the ensemble after all other
 /// `listed` servers have answered that they are blank. `answer_peers` begins to answer their requests.

@@ -23,7 +23,7 @@ use crate::config::Listen;
 use crate::daemon::Daemon;
 use crate::monitoring::figures::{self, ByNamespace};
 use crate::monitoring::view;
-use crate::ports::listener;
+use crate::sockets;
 
 /// Time limit for locking the state. A thread that holds the lock for longer is stuck: a batch takes about 1 ms.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,7 +70,7 @@ pub async fn serve_corrupt(listen: Option<&Listen>, reason: String, metrics: Str
 
 async fn serve(listen: Option<&Listen>, router: Router, stop: &CancellationToken) {
     let Some(listen) = listen else { return };
-    match listener::bind(listen).await {
+    match sockets::bind(listen).await {
         Ok(socket) => zke_net::http::serve(socket, router, stop.cancelled()).await,
         Err(error) => {
             tracing::warn!(port = listen.port, %error, "cannot serve HTTP: probes, metrics and admin commands are \

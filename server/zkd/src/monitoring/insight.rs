@@ -1,4 +1,4 @@
-//! Answers the queries of `zke` (see [`zke_admin::insight`]), and closes connections at its request.
+//! Answers the queries of `zke` (see [`zke_admin::insight`]).
 //!
 //! An anonymous caller sees clients and paths only if a four-letter word in the whitelist shows them anyway.
 
@@ -6,21 +6,17 @@ mod load;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use parking_lot::Mutex;
 use serde_json::to_string;
 use tokio::time::timeout;
-use zke_admin::insight::{Ending, InsightQuery, Load, Peer, Progress, Session, Sessions, Summary};
+use zke_admin::insight::{Ending, InsightQuery, Peer, Progress, Session, Sessions, Summary};
 use zke_consensus::{MemberHandle, NotServing, Serving};
 use zke_front::clients::Clients;
 use zke_front::endings::Reason;
 
 use crate::daemon::Daemon;
 use crate::follow::report::{self, Paths};
-use crate::monitoring::view::recent::Recent;
 use crate::monitoring::view::{self, millis};
 
-/// The time for which callers share one measurement. Sharing bounds the work that a flood of queries causes.
-const SHARED_FOR: Duration = Duration::from_millis(100);
 /// Time limit for confirming leadership, which never succeeds without a majority.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -29,46 +25,6 @@ pub enum Caller {
     Anonymous,
     /// A caller who may use the admin socket, or forward a port of the pod.
     Administrator,
-}
-
-#[derive(Debug)]
-pub struct Insight {
-    peers: Recent<Vec<Peer>>,
-    load: Recent<Load>,
-    load_with_paths: Recent<Load>,
-    /// The ticket for the next request to close connections, and how many were closed so far.
-    closing: Mutex<(u32, u64)>,
-}
-
-impl Default for Insight {
-    fn default() -> Self {
-        Self {
-            peers: Recent::new(SHARED_FOR),
-            load: Recent::new(SHARED_FOR),
-            load_with_paths: Recent::new(SHARED_FOR),
-            closing: Mutex::new((ticket(), 0)),
-        }
-    }
-}
-
-impl Insight {
-    pub fn close_ticket(&self) -> u32 {
-        self.closing.lock().0
-    }
-
-    /// Closes up to `count` connections, and returns their number. Returns `None` if the ticket is not the current one.
-    pub fn close_connections(&self, clients: &Clients, expect_ticket: u32, count: usize) -> Option<usize> {
-        let mut closing = self.closing.lock();
-        let closed = (closing.0 == expect_ticket).then(|| clients.close_to_rebalance(count))?;
-        *closing = (ticket(), closing.1 + closed as u64);
-        tracing::info!(closed, "closed connections to balance the load, as requested through the admin API");
-        Some(closed)
-    }
-}
-
-/// Returns a random ticket, so that a request meant for an earlier process has no effect.
-fn ticket() -> u32 {
-    rand::random_range(1..=u32::MAX)
 }
 
 /// Returns the answer as JSON, or a sentence that says why there is none.

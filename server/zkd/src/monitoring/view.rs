@@ -3,7 +3,6 @@
 //! Long lists (of every client, watch or session) are in [`lists`], and are only made on request.
 
 pub mod lists;
-pub(crate) mod recent;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -17,36 +16,11 @@ use zke_wire::Zxid;
 
 use crate::config::Ensemble;
 use crate::daemon::Daemon;
-use recent::Recent;
+use crate::daemon::cached_stats::{Files, LeaderView};
 
 /// Time limit for the leader to confirm its leadership and report the progress of the other members. After it, the
 /// answer omits the progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// Maximum age of the figures about files.
-const FILES_AGE_MAX: Duration = Duration::from_secs(1);
-/// Maximum age of the leader's figures about the other members.
-const LEADER_AGE_MAX: Duration = Duration::from_millis(200);
-
-/// Figures that are expensive to collect.
-#[derive(Debug)]
-pub struct CachedStats {
-    files: Recent<Files>,
-    leader: Recent<LeaderView>,
-}
-
-impl Default for CachedStats {
-    fn default() -> Self {
-        Self { files: Recent::new(FILES_AGE_MAX), leader: Recent::new(LEADER_AGE_MAX) }
-    }
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Files {
-    open: u64,
-    data_dir_bytes: u64,
-    log_dir_bytes: u64,
-}
 
 /// The figures of a serving member at one moment.
 #[derive(Debug, Clone, PartialEq)]
@@ -96,19 +70,6 @@ pub enum Mode {
     Standalone,
     /// The member has no quorum, and serves only clients that ask for read-only mode.
     ReadOnly,
-}
-
-/// Figures that only a leader has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LeaderView {
-    /// Other members that answer, with or without a vote.
-    pub learners: u64,
-    /// Other voters that are up to date.
-    pub synced_followers: u64,
-    /// Observers that are up to date.
-    pub synced_observers: u64,
-    /// Time since this member was first seen as the leader.
-    pub uptime_ms: u64,
 }
 
 /// One connection of a client.

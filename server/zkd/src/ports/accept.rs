@@ -15,8 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
 use zke_front::connection::client_origin::ClientOrigin;
-use zke_front::socket::handshake;
-use zke_front::socket::{self, FLUSH_TIMEOUT};
+use zke_front::socket::{self, FLUSH_TIMEOUT, handshake};
 use zke_front::telemetry::refusal_log::Reason;
 use zke_net::accepted::AcceptedSocket;
 use zke_net::http::Unsent;
@@ -26,7 +25,7 @@ use zke_wire::{ConnectRequest, FirstBytes};
 use crate::daemon::Daemon;
 use crate::monitoring::four_letter;
 use crate::ports::fair::{Fair, Meter};
-use crate::ports::workers::Worker;
+use crate::process::workers::Worker;
 use crate::tls;
 use crate::tls::{MessageRecords, PacedSocket};
 

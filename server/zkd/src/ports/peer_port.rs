@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use crate::config::{BindRetry, Listen};
-use crate::ports::listener;
+use crate::sockets;
 
 /// Interval between attempts to open the port, as in ZooKeeper.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn bind(listen: &Listen, retry: BindRetry) -> anyhow::Result<TcpListener> {
     let mut failures = 0;
     loop {
-        let error = match listener::bind(listen).await {
+        let error = match sockets::bind(listen).await {
             Ok(bound) => {
                 if is_hidden(listen, bound.local_addr()?.ip()) {
                     tracing::warn!(
@@ -98,7 +98,7 @@ mod tests {
     #[tokio::test]
     async fn a_missing_name_or_address_is_a_temporary_bind_error_and_a_used_port_is_not() {
         let listen = |host: &str, port| Listen { host: Host::parse(host), port };
-        let taken = listener::bind_address(([127, 0, 0, 1], 0).into()).unwrap();
+        let taken = sockets::bind_address(([127, 0, 0, 1], 0).into()).unwrap();
         let port = taken.local_addr().unwrap().port();
         for (listen, expected) in [
             (listen("no-such-name.invalid", 2888), true),
@@ -106,7 +106,7 @@ mod tests {
             (listen("192.0.2.1", 2888), true),
             (listen("127.0.0.1", port), false),
         ] {
-            let error = listener::bind(&listen).await.unwrap_err();
+            let error = sockets::bind(&listen).await.unwrap_err();
             assert_eq!(may_appear(&error), expected, "{listen}: {error}");
         }
     }

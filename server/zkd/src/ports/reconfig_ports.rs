@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use zke_consensus::transport::grpc::Security;
-use zke_consensus::{MemberHandle, Serving, serve_members};
+use zke_consensus::{MemberHandle, Serving};
 use zke_tree::{Configuration, LogIndex};
 
 use crate::config::{BindRetry, Listen, ServerId};
@@ -75,7 +75,7 @@ async fn serve_members(address: Listen, security: Security, member: MemberHandle
     tracing::warn!(%address, "reconfig has moved the port for members: update zoo.cfg on all servers too");
     let serving = async {
         let socket = peer_port::bind(&address, BindRetry::Always).await?;
-        anyhow::Ok(serve_members(socket, security, member).await?)
+        anyhow::Ok(zke_consensus::serve_members(socket, security, member).await?)
     };
     if let Err(error) = serving.await {
         tracing::error!("cannot serve members on {address}: {error:#}");

@@ -10,7 +10,7 @@ use zke_net::incoming::HANDSHAKES_MAX;
 use zke_net::slots::CLOSING_MAX;
 
 use crate::config::{Config, Ensemble};
-use crate::ports::workers;
+use crate::process::workers;
 
 /// File descriptors for 8 GiB of log segments, and 32 for snapshots, listening sockets and administrators.
 const FILES: usize = 128 + 32;

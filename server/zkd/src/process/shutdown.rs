@@ -6,6 +6,15 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+/// Why a server ended without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    /// The server received a signal to stop.
+    Stopped,
+    /// The server must restart: on request, or because its disk now has a new member identity.
+    Restart,
+}
+
 /// Handles signals for as long as `runtime` runs. Returns a token that a stop signal cancels. A second signal does not
 /// kill the process. That is not needed, because every wait during the shutdown is bounded.
 ///

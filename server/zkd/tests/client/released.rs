@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::CommandFactory as _;
-use zkd::config::CommandLine;
+use zkd::command_line::CommandLine;
 use zke_keys::{Effect, KEYS};
 use zke_releases::Interface;
 

@@ -13,7 +13,8 @@ use zkd::config::{Arguments, Config};
 use zkd::daemon::Daemon;
 use zkd::ports::accept::PortProtocol;
 use zkd::ports::listener;
-use zkd::ports::workers::Workers;
+use zkd::process::workers::Workers;
+use zkd::sockets;
 use zke_consensus::Serving;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -70,7 +71,7 @@ impl Server {
             let workers = Arc::new(Workers::start(move || member.send_queued()).unwrap());
             let mut listeners = JoinSet::new();
             let mut listen = |protocol| {
-                let socket = listener::bind_address(([127, 0, 0, 1], 0).into()).unwrap();
+                let socket = sockets::bind_address(([127, 0, 0, 1], 0).into()).unwrap();
                 let address = socket.local_addr().unwrap();
                 listeners.spawn(listener::run(socket, protocol, Arc::clone(&daemon), Arc::clone(&workers)));
                 address

@@ -70,7 +70,7 @@ pub mod tests {
     use zke_wire::Zxid;
 
     use super::*;
-    use crate::monitoring::view::LeaderView;
+    use crate::daemon::cached_stats::LeaderView;
 
     pub fn view(mode: Mode) -> ServerView {
         ServerView {

@@ -1,14 +1,38 @@
 //! Builds the state of a stopped member from its files. All entries are applied, committed or not.
 
 use std::fmt;
+use std::io::{self, Read as _};
 
-use zke_storage::{Disk, Identity, LogInspection, Payload, SnapshotStore, StorageError};
-use zke_tree::{Command, LogIndex, Proposal, State, Term, expect_apply_level, newest_apply_level};
-
-use super::inspect::{InspectError, read_snapshot};
+use zke_storage::{Disk, Identity, LogId, LogInspection, Payload, SnapshotStore, StorageError};
+use zke_tree::{
+    Command, LogIndex, Proposal, SnapshotReader, State, Term, expect_apply_level, newest_apply_level,
+};
 
 /// Entries are read from the log in pieces of this size.
 const ENTRIES_BYTES: usize = 4 << 20;
+
+const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
+
+/// Why an inspection failed.
+#[derive(Debug, thiserror::Error)]
+pub enum InspectError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(
+        "snapshot of entry {last}: its checksums are correct, but this build cannot read its content: {problem}"
+    )]
+    Snapshot { last: u64, problem: String },
+    #[error(
+        "entry {index} of the log has a correct checksum, but this build cannot read its content: {problem}"
+    )]
+    Entry { index: u64, problem: String },
+    #[error(
+        "the log begins after entry {purged}, but no snapshot contains all entries up to it: some are lost"
+    )]
+    Gap { purged: u64 },
+    #[error("cannot list the directory or print the result")]
+    Io(#[from] io::Error),
+}
 
 /// Reads the newest snapshot, and applies the log after it, unless they conflict.
 pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> Result<State, InspectError> {
@@ -51,6 +75,27 @@ pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> 
         next = last + 1;
     }
     Ok(state)
+}
+
+pub(crate) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, InspectError> {
+    let flaw = |problem: &dyn fmt::Display| InspectError::Snapshot {
+        last: last.index,
+        problem: problem.to_string(),
+    };
+    let mut content = store.read(last)?;
+    let mut state = SnapshotReader::new();
+    let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES];
+    loop {
+        let read = content.read(&mut chunk).map_err(|error| {
+            // The reader wraps errors of the storage.
+            let storage = error.get_ref().and_then(|inner| inner.downcast_ref::<StorageError>());
+            storage.map_or_else(|| flaw(&error), |storage| InspectError::Storage(storage.clone()))
+        })?;
+        if read == 0 {
+            return state.finish().map_err(|error| flaw(&error));
+        }
+        state.feed(&chunk[..read]).map_err(|error| flaw(&error))?;
+    }
 }
 
 #[cfg(test)]

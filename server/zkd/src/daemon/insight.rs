@@ -1,0 +1,52 @@
+//! The state that the queries of `zke` share.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use zke_admin::insight::{Load, Peer};
+use zke_front::clients::Clients;
+
+use crate::daemon::recent::Recent;
+
+/// The time for which callers share one measurement. Sharing bounds the work that a flood of queries causes.
+const SHARED_FOR: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub struct Insight {
+    pub(crate) peers: Recent<Vec<Peer>>,
+    pub(crate) load: Recent<Load>,
+    pub(crate) load_with_paths: Recent<Load>,
+    /// The ticket for the next request to close connections, and how many were closed so far.
+    pub(crate) closing: Mutex<(u32, u64)>,
+}
+
+impl Default for Insight {
+    fn default() -> Self {
+        Self {
+            peers: Recent::new(SHARED_FOR),
+            load: Recent::new(SHARED_FOR),
+            load_with_paths: Recent::new(SHARED_FOR),
+            closing: Mutex::new((ticket(), 0)),
+        }
+    }
+}
+
+impl Insight {
+    pub fn close_ticket(&self) -> u32 {
+        self.closing.lock().0
+    }
+
+    /// Closes up to `count` connections, and returns their number. Returns `None` if the ticket is not the current one.
+    pub fn close_connections(&self, clients: &Clients, expect_ticket: u32, count: usize) -> Option<usize> {
+        let mut closing = self.closing.lock();
+        let closed = (closing.0 == expect_ticket).then(|| clients.close_to_rebalance(count))?;
+        *closing = (ticket(), closing.1 + closed as u64);
+        tracing::info!(closed, "closed connections to balance the load, as requested through the admin API");
+        Some(closed)
+    }
+}
+
+/// Returns a random ticket, so that a request meant for an earlier process has no effect.
+fn ticket() -> u32 {
+    rand::random_range(1..=u32::MAX)
+}
