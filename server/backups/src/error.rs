@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
-use zke_storage::ArchiveError;
+use zke_storage::{ArchiveError, StorageError};
 
 /// A failure whose message includes its cause.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -67,6 +67,16 @@ impl From<&ArchiveError> for Error {
             | ArchiveError::Appended { .. } => ErrorKind::Corrupt,
         };
         Error::new(kind, error.to_string())
+    }
+}
+
+impl From<&StorageError> for Error {
+    fn from(error: &StorageError) -> Error {
+        match error {
+            StorageError::Io { attempt, file, source } => Error::io(format_args!("{attempt} {file}"), source),
+            StorageError::InUse { .. } => Error::new(ErrorKind::InUse, error.to_string()),
+            _ => Error::new(ErrorKind::IoFailed, error.to_string()),
+        }
     }
 }
 

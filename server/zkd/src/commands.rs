@@ -7,7 +7,6 @@ mod backup;
 mod blank_member;
 mod export;
 mod file;
-mod folder;
 mod import;
 mod inspect;
 mod member;
@@ -36,7 +35,6 @@ use clap::{Args, Subcommand};
 use crate::config;
 use crate::existing_data::replay::InspectError;
 
-pub use folder::Folder;
 pub use report::{Artifact, Failure, Reason, Report};
 
 /// The one-shot commands of `zkd`.

@@ -13,15 +13,16 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
-use zke_backups::{Access, Artifact, BucketBackup, Keys, Location, SWEEP_AGE, StoreArgs, Url, archive_name};
+use zke_backups::{
+    Access, Artifact, BucketBackup, Folder, Keys, Location, SWEEP_AGE, StoreArgs, Url, archive_name,
+};
 use zke_storage::archive::SPEC_BYTES_MAX;
 use zke_storage::{Disk, RealDisk};
 use zke_tree::EnsembleId;
 
 use super::ReportTo;
-use super::folder::{Folder, storage};
 use super::member::{MemberTarget, runtime, status};
-use super::report::{Failure, Outcome, Reason, Report};
+use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::state_stream::Stream;
 use super::volume::{IfMissing, Volume, open_below, open_in};
 
@@ -133,7 +134,7 @@ impl Backup {
         }
         let written = unfinished.close()?;
         forget_cached(&handle, written.file());
-        written.publish().map(Taken::New)
+        Ok(Taken::New(written.publish()?))
     }
 
     fn upload(&self, mut member: Member, archive: Url, access: &Access) -> Outcome<Taken> {

@@ -17,8 +17,7 @@ use zke_zookeeper_files::{
 };
 
 use super::ReportTo;
-use super::folder::storage;
-use super::report::{Failure, Outcome, Reason, Report};
+use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::target::expect_empty;
 use crate::existing_data::replay::{InspectError, replayed};
 

@@ -17,8 +17,7 @@ use zke_zookeeper_files::{DataTree, Position, Progress, Restored, session_passwo
 
 use super::ReportTo;
 use super::blank_member::{ArchiveParams, BlankMember, Chunks};
-use super::folder::storage;
-use super::report::{Failure, Outcome, Reason, Report, ZooKeeper};
+use super::report::{Failure, Outcome, Reason, Report, ZooKeeper, storage};
 use super::restore::because;
 use super::source::{Files, Source};
 use super::target::{expect_empty, is_same};

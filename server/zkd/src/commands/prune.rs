@@ -8,10 +8,9 @@ use std::path::{Component, Path, PathBuf};
 use clap::Args;
 use rustix::fs::{AtFlags, fsync, unlinkat};
 use rustix::io::Errno;
-use zke_backups::{BucketBackup, Location, StoreArgs, is_archive};
+use zke_backups::{BucketBackup, Location, StoreArgs, is_archive, manifest_name};
 
 use super::ReportTo;
-use super::folder::manifest_name;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::volume::{IfMissing, Volume, open_below, open_in};
 

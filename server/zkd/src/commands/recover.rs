@@ -8,8 +8,7 @@ use clap::Args;
 use zke_storage::{DiskState, Identity, RealDisk};
 
 use super::ReportTo;
-use super::folder::storage;
-use super::report::{Failure, Outcome, Reason, Report};
+use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::target::is_same;
 use crate::existing_data::replay::replayed;
 use crate::membership::random_ensemble_id;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 pub use zke_backups::Artifact;
 use zke_backups::ErrorKind;
+use zke_storage::StorageError;
 use zke_wire::Zxid;
 use zke_zookeeper_files::Position;
 
@@ -124,6 +125,10 @@ impl Failure {
     pub fn io(attempt: impl std::fmt::Display, error: &io::Error) -> Box<Failure> {
         zke_backups::Error::io(attempt, error).into()
     }
+}
+
+pub(super) fn storage(error: &StorageError) -> Box<Failure> {
+    zke_backups::Error::from(error).into()
 }
 
 impl From<zke_backups::Error> for Box<Failure> {

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// The folders whose code changes disks, from the root of the repository.
-const SOURCES: [&str; 3] = ["server/storage/src", "server/consensus/src", "server/zkd/src"];
+const SOURCES: [&str; 4] =
+    ["server/storage/src", "server/backups/src", "server/consensus/src", "server/zkd/src"];
 /// The folder in which only disks have methods with these names.
 const STRICT: &str = "server/storage/src";
 const TRAITS: &str = "server/storage/src/disk.rs";

@@ -1,7 +1,7 @@
 //! Scenarios for archives: a valid one is complete, and the remains of an incomplete one cause no
 //! problems.
 
-use zkd::commands::Folder;
+use zke_backups::Folder;
 use zke_storage::disk::Fault;
 use zke_storage::{ArchiveHeader, LogId, SimDisk};
 use zke_tree::{EnsembleId, MemberId};
@@ -54,7 +54,7 @@ fn header() -> ArchiveHeader {
 }
 
 fn take(disk: &SimDisk, content_bytes: usize, told: &mut bool) -> Result<(), Failed> {
-    let failed = |failure: Box<zkd::commands::Failure>| Failed::from(failure.message);
+    let failed = |failure: zke_backups::Error| Failed::from(failure.message);
     let mut unfinished = Folder::new(disk.clone()).begin(NAME, &header()).map_err(failed)?;
     unfinished.write(&vec![7; content_bytes]).map_err(failed)?;
     let written = unfinished.close().map_err(failed)?;

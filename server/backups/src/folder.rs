@@ -5,12 +5,11 @@
 
 use std::io::{self, Read, Write};
 
-use zke_backups::{Archive, Artifact, Checksum, Keys, Manifest, Writer, archive_name};
 use zke_storage::archive::EXTENSION;
 use zke_storage::disk::replace_file;
-use zke_storage::{ArchiveHeader, Disk, DiskFile, StorageError};
+use zke_storage::{ArchiveHeader, Disk, DiskFile};
 
-use super::report::{Failure, Outcome, Reason};
+use crate::{Archive, Artifact, Checksum, Error, Keys, Manifest, Writer, archive_name};
 
 /// The number of bytes written between two syncs, so that the last fsync does not take as long as the whole backup.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;
@@ -33,23 +32,22 @@ impl<D: Disk> Folder<D> {
     }
 
     /// Whether the file of this archive exists, even if it has no manifest or cannot be verified.
-    pub fn has(&self, name: &str) -> Outcome<bool> {
+    pub fn has(&self, name: &str) -> Result<bool, Error> {
         let file = self.archive_name(name);
         match self.disk.open(&file) {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(Failure::io(format_args!("open {file}"), &error)),
+            Err(error) => Err(Error::io(format_args!("open {file}"), &error)),
         }
     }
 
     /// Returns the archive with this name, if it is finished and still has the bytes that were verified then.
-    pub fn kept(&self, name: &str) -> Outcome<Option<Artifact>> {
+    pub fn kept(&self, name: &str) -> Result<Option<Artifact>, Error> {
         let Some(Manifest { artifact, .. }) = self.read_manifest(name)? else { return Ok(None) };
         let file = self.archive_name(name);
         if self.has(name)? {
             let found = Checksum::of(io::BufReader::with_capacity(1 << 20, self.open(&file)?));
-            if found.map_err(|error| Failure::io(format_args!("read {file}"), &error))?.hex()
-                == artifact.sha256
+            if found.map_err(|error| Error::io(format_args!("read {file}"), &error))?.hex() == artifact.sha256
             {
                 return Ok(Some(artifact));
             }
@@ -59,21 +57,21 @@ impl<D: Disk> Folder<D> {
     }
 
     /// Begins an archive. It exists only after [`UnverifiedArchive::publish`] has returned.
-    pub fn begin(&self, name: &str, header: &ArchiveHeader) -> Outcome<PartialArchive<D>> {
+    pub fn begin(&self, name: &str, header: &ArchiveHeader) -> Result<PartialArchive<D>, Error> {
         let unfinished = format!("{}.tmp", self.archive_name(name));
         match self.disk.remove(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Failure::io(format_args!("remove {unfinished}"), &error));
+                return Err(Error::io(format_args!("remove {unfinished}"), &error));
             }
             _ => {}
         }
         let created = self.disk.create(&unfinished);
-        let file = created.map_err(|error| Failure::io(format_args!("create {unfinished}"), &error))?;
+        let file = created.map_err(|error| Error::io(format_args!("create {unfinished}"), &error))?;
         // From here on, the file is deleted again after any failure.
         let guard = Guard { disk: self.disk.clone(), name: Some(unfinished.clone()) };
         let sink = Sink { file, at: 0, unsynced: 0 };
         let writer = Writer::create(sink, header, self.keys.as_ref());
-        let writer = writer.map_err(|error| Failure::io(format_args!("write {unfinished}"), &error))?;
+        let writer = writer.map_err(|error| Error::io(format_args!("write {unfinished}"), &error))?;
         Ok(PartialArchive { writer, guard, folder: self.clone(), name: name.to_owned() })
     }
 
@@ -81,29 +79,29 @@ impl<D: Disk> Folder<D> {
         archive_name(name, self.keys.as_ref())
     }
 
-    fn open(&self, name: &str) -> Outcome<Source<D::File>> {
-        let file = self.disk.open(name).map_err(|error| Failure::io(format_args!("open {name}"), &error))?;
+    fn open(&self, name: &str) -> Result<Source<D::File>, Error> {
+        let file = self.disk.open(name).map_err(|error| Error::io(format_args!("open {name}"), &error))?;
         Ok(Source { file, at: 0 })
     }
 
-    fn read_manifest(&self, name: &str) -> Outcome<Option<Manifest>> {
+    fn read_manifest(&self, name: &str) -> Result<Option<Manifest>, Error> {
         let name = manifest_name(&self.archive_name(name));
         let file = match self.disk.open(&name) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Failure::io(format_args!("open {name}"), &error)),
+            Err(error) => return Err(Error::io(format_args!("open {name}"), &error)),
         };
         let mut text = vec![0; Manifest::BYTES_MAX];
         let read = file.read_at(0, &mut text);
-        let len = read.map_err(|error| Failure::io(format_args!("read {name}"), &error))?;
+        let len = read.map_err(|error| Error::io(format_args!("read {name}"), &error))?;
         // An unreadable manifest is treated as missing, so the archive is written again.
         Ok(Manifest::parse(&text[..len]))
     }
 
-    fn remove_if_there(&self, name: &str) -> Outcome<()> {
+    fn remove_if_there(&self, name: &str) -> Result<(), Error> {
         match self.disk.remove(name) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(Failure::io(format_args!("remove {name}"), &error))
+                Err(Error::io(format_args!("remove {name}"), &error))
             }
             _ => Ok(()),
         }
@@ -111,7 +109,7 @@ impl<D: Disk> Folder<D> {
 }
 
 /// Returns `NAME.json` for `NAME.zks`, and `NAME.zks.age.json` for `NAME.zks.age`.
-pub(super) fn manifest_name(archive: &str) -> String {
+pub fn manifest_name(archive: &str) -> String {
     format!("{}.json", archive.strip_suffix(&format!(".{EXTENSION}")).unwrap_or(archive))
 }
 
@@ -125,12 +123,12 @@ pub struct PartialArchive<D: Disk> {
 
 impl<D: Disk> PartialArchive<D> {
     /// Appends data to the archive.
-    pub fn write(&mut self, data: &[u8]) -> Outcome<()> {
+    pub fn write(&mut self, data: &[u8]) -> Result<(), Error> {
         self.writer.write_all(data).map_err(|error| self.guard.failed("write", &error))
     }
 
     /// Makes the complete content durable, still under its temporary name.
-    pub fn close(self) -> Outcome<UnverifiedArchive<D>> {
+    pub fn close(self) -> Result<UnverifiedArchive<D>, Error> {
         let PartialArchive { writer, guard, folder, name } = self;
         let (sink, sha256) = writer.finish().map_err(|error| guard.failed("write", &error))?;
         sink.file.sync_data().map_err(|error| guard.failed("sync", &error))?;
@@ -154,7 +152,7 @@ impl<D: Disk> UnverifiedArchive<D> {
     }
 
     /// Verifies and renames the archive, then writes its manifest.
-    pub fn publish(self) -> Outcome<Artifact> {
+    pub fn publish(self) -> Result<Artifact, Error> {
         let UnverifiedArchive { mut guard, folder, name, sha256 } = self;
         let (archive, unfinished) = (folder.archive_name(&name), guard.name.clone().unwrap_or_default());
         let stored = Archive::from_stream(folder.open(&unfinished)?, &unfinished, folder.keys.as_ref())?;
@@ -165,17 +163,9 @@ impl<D: Disk> UnverifiedArchive<D> {
         guard.name = Some(archive.clone());
         folder.disk.sync_dir().map_err(|error| guard.failed("sync the folder of", &error))?;
         let written = replace_file(&folder.disk, &manifest_name(&archive), &manifest.to_bytes());
-        written.map_err(|error| storage(&error))?;
+        written.map_err(|error| Error::from(&error))?;
         guard.name = None;
         Ok(manifest.artifact)
-    }
-}
-
-pub(super) fn storage(error: &StorageError) -> Box<Failure> {
-    match error {
-        StorageError::Io { attempt, file, source } => Failure::io(format_args!("{attempt} {file}"), source),
-        StorageError::InUse { .. } => Failure::new(Reason::InUse, error.to_string()),
-        _ => Failure::new(Reason::IoFailed, error.to_string()),
     }
 }
 
@@ -186,9 +176,9 @@ struct Guard<D: Disk> {
 }
 
 impl<D: Disk> Guard<D> {
-    fn failed(&self, attempt: &str, error: &io::Error) -> Box<Failure> {
+    fn failed(&self, attempt: &str, error: &io::Error) -> Error {
         let name = self.name.as_deref().unwrap_or_default();
-        Failure::io(format_args!("{attempt} {name}"), error)
+        Error::io(format_args!("{attempt} {name}"), error)
     }
 }
 
@@ -247,6 +237,7 @@ mod tests {
     use zke_wire::Zxid;
 
     use super::*;
+    use crate::ErrorKind;
 
     fn header() -> ArchiveHeader {
         ArchiveHeader {
@@ -260,7 +251,7 @@ mod tests {
         }
     }
 
-    fn take(disk: &SimDisk, content: &[u8]) -> Outcome<Artifact> {
+    fn take(disk: &SimDisk, content: &[u8]) -> Result<Artifact, Error> {
         let mut unfinished = Folder::new(disk.clone()).begin("daily", &header())?;
         unfinished.write(content)?;
         unfinished.close()?.publish()
@@ -294,7 +285,7 @@ mod tests {
         };
         let (own, forged) = (write("daily"), write("forged"));
         disk.rename(forged.file(), own.file()).unwrap();
-        assert_eq!(own.publish().unwrap_err().reason, Reason::ChecksumMismatch);
+        assert_eq!(own.publish().unwrap_err().kind, ErrorKind::ChecksumMismatch);
         assert!(disk.list().unwrap().is_empty());
     }
 
@@ -307,8 +298,8 @@ mod tests {
                 let disk = SimDisk::new(1);
                 disk.inject(operation, fault);
                 let Err(failure) = take(&disk, &[7; 600_000]) else { continue };
-                let expected = if fault == Fault::NoSpace { Reason::NoSpace } else { Reason::IoFailed };
-                assert_eq!(failure.reason, expected, "operation {operation}: {}", failure.message);
+                let expected = if fault == Fault::NoSpace { ErrorKind::NoSpace } else { ErrorKind::IoFailed };
+                assert_eq!(failure.kind, expected, "operation {operation}: {}", failure.message);
                 let said = &failure.message;
                 assert!(said.starts_with("cannot ") && !said.contains("could not"), "{said}");
                 let left: Vec<_> =
