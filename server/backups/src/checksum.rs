@@ -59,3 +59,63 @@ impl<W: Write> Write for Checksummed<W> {
         self.stream.flush()
     }
 }
+
+/// The bytes differ from those that were verified before.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "its SHA-256 checksum is {found} instead of {expected}: the file changed during the restore; try again"
+)]
+pub struct ChecksumMismatch {
+    found: String,
+    expected: String,
+}
+
+/// A reader that fails at the end with [`ChecksumMismatch`] unless the bytes have the expected checksum. A caller
+/// that reads to the end before it uses the data therefore uses only verified bytes.
+///
+/// A file on a shared volume may change between two reads, or during a read. So a restore verifies the bytes that it
+/// has used, not those of an earlier read.
+pub struct VerifyingReader<R> {
+    source: Checksummed<R>,
+    /// The expected checksum, in hex.
+    expected: String,
+}
+
+impl<R> VerifyingReader<R> {
+    pub fn new(source: R, sha256: &str) -> Self {
+        Self { source: Checksum::default().attach(source), expected: sha256.to_owned() }
+    }
+}
+
+impl<R: Read> Read for VerifyingReader<R> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let len = self.source.read(buf)?;
+        if len == 0 && !buf.is_empty() {
+            let found = self.source.checksum.hex();
+            if !found.eq_ignore_ascii_case(&self.expected) {
+                let expected = self.expected.clone();
+                return Err(io::Error::new(io::ErrorKind::InvalidData, ChecksumMismatch { found, expected }));
+            }
+        }
+        Ok(len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OF_ABC: &str = "BA7816BF8F01CFEA414140DE5DAE2223B00361A396177A9CB410FF61F20015AD";
+
+    #[test]
+    fn a_checksum_mismatch_fails_the_read_at_the_end_of_the_input() {
+        let mut text = String::new();
+        VerifyingReader::new(&b"abc"[..], OF_ABC).read_to_string(&mut text).expect("the bytes are right");
+        assert_eq!(text, "abc");
+        for other in ["abd", "ab", "abcd", ""] {
+            let error = VerifyingReader::new(other.as_bytes(), OF_ABC).read_to_string(&mut String::new());
+            let error = error.expect_err(other);
+            assert!(error.get_ref().is_some_and(|inner| inner.is::<ChecksumMismatch>()), "{other}: {error}");
+        }
+    }
+}

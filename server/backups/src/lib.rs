@@ -18,7 +18,7 @@ mod writer;
 pub use access::{Access, StoreArgs};
 pub use archive::{Archive, Verified};
 pub use catalog::{Listed, list};
-pub use checksum::{Checksum, Checksummed};
+pub use checksum::{Checksum, ChecksumMismatch, Checksummed, VerifyingReader};
 pub use encryption::{Keys, Plaintext};
 pub use error::{Error, ErrorKind};
 pub use folder::{Folder, PartialArchive, UnverifiedArchive, manifest_name};

@@ -1,5 +1,4 @@
-//! Readers of files: with a checksum, as text, and again after a change.
+//! Readers of files: as text, and again after a change.
 
-pub(crate) mod checksum;
 pub(crate) mod followed_files;
 pub(crate) mod text_file;

@@ -16,12 +16,12 @@ use tonic::{Status, Streaming};
 use zke_admin::v1 as api;
 use zke_admin::v1::restore_chunk::Part as RestorePart;
 use zke_admin::v1::snapshot_chunk::Part as SnapshotPart;
+use zke_backups::VerifyingReader;
 use zke_consensus::{AdminError, Capture, MemberHandle, OldSessions, Restoration};
 use zke_net::causes::chain;
 use zke_tree::MemberId;
 
 use super::{ensemble_id, refused};
-use crate::files::checksum::VerifyingReader;
 
 /// The bytes of data in one gRPC message. Members refuse a restore with longer messages.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use zke_backups::Location;
+use zke_backups::{ChecksumMismatch, Location, VerifyingReader};
 use zke_consensus::{AdminError, OldSessions, Restoration, restore_offline};
 use zke_net::causes::chain;
 use zke_storage::RealDisk;
@@ -22,7 +22,6 @@ use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::subtree::Subtree;
 use super::target::expect_empty;
 use crate::config::LOG_SEGMENT_BYTES;
-use crate::files::checksum::{ChecksumMismatch, VerifyingReader};
 use crate::membership::{ALONE_NAME, random_ensemble_id};
 
 #[derive(Debug, Clone, Args)]
