@@ -10,6 +10,7 @@
 //! disabled. Nothing is cached: to use renewed files, load them and connect (or accept) again.
 
 mod chain;
+mod signatures;
 
 use std::io;
 use std::sync::Arc;

@@ -127,7 +127,7 @@ impl TrustStore {
         verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms)
     }
 
-    pub fn schemes(&self) -> Vec<SignatureScheme> {
+    pub fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
 }
