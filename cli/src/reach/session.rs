@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
 use bytes::{Bytes, BytesMut};
-use md5::{Digest as _, Md5};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout_at};
 use zke_client::{Conversation, Message, new_session};
+use zke_net::digest_md5;
 use zke_wire::{ErrorCode, FrameDecoder, Request, Response, WatcherEvent, Zxid, xid};
 
 use super::login::Tls;
@@ -107,7 +107,9 @@ impl Session {
 
     async fn sasl(&mut self, name: &str, password: &str) -> Result<()> {
         let response = match self.expect("log in", Request::Sasl { token: Some(Bytes::new()) }).await? {
-            Response::Sasl { token: Some(challenge) } => digest_response(&challenge, name, password),
+            Response::Sasl { token: Some(challenge) } => {
+                digest_md5::respond(&challenge, &format!("{:x}", rand::random::<u128>()), name, password)
+            }
             _ => None,
         };
         let response = response
@@ -308,19 +310,4 @@ pub fn refused(what: &str, code: ErrorCode) -> Error {
         _ => (Exit::Failed, "the server refuses it"),
     };
     exit.because(format!("cannot {what}: {why} ({code:?})"))
-}
-
-/// Answers a challenge of DIGEST-MD5 (RFC 2831), with the realm and the service that ZooKeeper always uses.
-fn digest_response(challenge: &[u8], name: &str, password: &str) -> Option<String> {
-    const REALM: &str = "zk-sasl-md5";
-    let nonce = str::from_utf8(challenge).ok()?.split_once("nonce=\"")?.1.split_once('"')?.0;
-    let cnonce = format!("{:x}", rand::random::<u128>());
-    let secret = Md5::digest(format!("{name}:{REALM}:{password}"));
-    let a1 = Md5::new_with_prefix(secret).chain_update(format!(":{nonce}:{cnonce}")).finalize();
-    let a2 = Md5::digest(format!("AUTHENTICATE:zookeeper/{REALM}"));
-    let proof = Md5::digest(format!("{a1:x}:{nonce}:00000001:{cnonce}:auth:{a2:x}"));
-    Some(format!(
-        "charset=utf-8,username={name:?},realm={REALM:?},nonce={nonce:?},nc=00000001,cnonce={cnonce:?},\
-         digest-uri=\"zookeeper/{REALM}\",response={proof:x},qop=auth"
-    ))
 }

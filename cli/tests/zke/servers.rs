@@ -18,8 +18,9 @@ use crate::zke::shell::Shell;
 
 /// The serving lease is a third of `minSessionTimeout`: long enough for a busy machine.
 const SETTINGS: &str = "minSessionTimeout=10000\naudit.enable=true";
+/// DIGEST-MD5 hashes this password as ISO 8859-1, not as UTF-8.
 const JAAS: &str =
-    "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };";
+    "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"größe\"; };";
 
 pub fn zkd() -> Result<Vec<String>> {
     Ok(server::zkd(zke_kit::build::zkd(&Checkout::find()?, &Progress::default())?))
@@ -156,7 +157,7 @@ fn with_sasl(mut command: Vec<String>, shell: &Shell) -> Result<Vec<String>> {
 fn log_in_with_sasl(shell: &Shell, zke: &str) -> Result<()> {
     shell
         .expect(&format!("{zke} set /bob his --acl sasl:bob:r && {zke} get /bob"), &["NoAuth", "[exit 4]"])?;
-    shell.expect(&format!("export ZKE_PASSWORD=secret; {zke} --sasl -u bob get /bob"), &["his"])?;
+    shell.expect(&format!("export ZKE_PASSWORD=größe; {zke} --sasl -u bob get /bob"), &["his"])?;
     shell.expect(&format!("{zke} --sasl -u bob:wrong get /bob"), &["cannot log in", "[exit"]).map(drop)
 }
 

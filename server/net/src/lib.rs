@@ -1,5 +1,5 @@
 //! The network code that the server, the operator and the command line share: accepting and opening connections,
-//! mutual TLS, and the limits on anonymous callers. It depends on no other crate of this workspace.
+//! mutual TLS, DIGEST-MD5, and the limits on anonymous callers. It depends on no other crate of this workspace.
 //!
 //! Every port has a [`listener`] and its own [`slots`]. [`http`] and [`incoming`] build the ports for HTTP and gRPC on
 //! them.
@@ -8,6 +8,7 @@ pub mod accepted;
 pub mod causes;
 pub mod certificate;
 pub mod dial;
+pub mod digest_md5;
 mod eviction_queue;
 pub mod file_name;
 pub mod http;

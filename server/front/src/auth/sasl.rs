@@ -6,20 +6,12 @@
 //!
 //! The caller supplies the nonce, so this module needs no randomness.
 
-pub mod client;
-
-use md5::{Digest as _, Md5};
 use subtle::ConstantTimeEq as _;
+use zke_net::digest_md5::{DIGEST_URI, REALM, Response};
 
 use crate::auth::config::Users;
 use crate::auth::kerberos::{Acceptor, FIRST_BYTE, Negotiation};
 use crate::auth::secret::Secret;
-
-/// The name that ZooKeeper gives itself in every mechanism, whatever the host is called.
-const REALM: &str = "zk-sasl-md5";
-const DIGEST_URI: &str = "zookeeper/zk-sasl-md5";
-/// The longest response that Java's server accepts.
-const RESPONSE_MAX_BYTES: usize = 4_096;
 
 /// The state of one connection's only exchange.
 #[derive(Debug, Default)]
@@ -94,7 +86,9 @@ impl Exchange {
                 *self = Self::Challenged { nonce };
                 Ok(Step::Challenge(challenge))
             }
-            Self::Challenged { nonce } => Response::parse(token)?.verify(&nonce, users),
+            Self::Challenged { nonce } => {
+                verify(Response::parse(token).map_err(SaslError::Malformed)?, &nonce, users)
+            }
             Self::Kerberos(_) | Self::Over => Err(SaslError::Over),
         }
     }
@@ -117,150 +111,35 @@ impl Passwords<'_> {
     }
 }
 
-/// A client's digest-response.
-struct Response {
-    user: String,
-    realm: String,
-    nonce: String,
-    nonce_count: String,
-    cnonce: String,
-    uri: String,
-    quality: String,
-    authzid: Option<String>,
-    digest: String,
-}
-
-impl Response {
-    fn parse(token: &[u8]) -> Result<Self, SaslError> {
-        if token.is_empty() || token.len() > RESPONSE_MAX_BYTES {
-            return Err(SaslError::Malformed("a directive"));
-        }
-        let directives = Directives::parse(token).ok_or(SaslError::Malformed("a closing quote"))?;
-        let text = |name: &'static str| directives.text(name).ok_or(SaslError::Malformed(name));
-        Ok(Self {
-            user: text("username")?,
-            realm: directives.text("realm").unwrap_or_default(),
-            nonce: text("nonce")?,
-            nonce_count: text("nc")?,
-            cnonce: text("cnonce")?,
-            uri: text("digest-uri")?,
-            quality: directives.text("qop").unwrap_or_else(|| "auth".to_owned()),
-            authzid: directives.text("authzid"),
-            digest: text("response")?,
-        })
+fn verify(response: Response, nonce: &str, passwords: &Passwords<'_>) -> Result<Step, SaslError> {
+    if !bool::from(response.nonce.as_bytes().ct_eq(nonce.as_bytes())) {
+        return Err(SaslError::Mismatch("nonce"));
     }
-
-    fn verify(self, nonce: &str, passwords: &Passwords<'_>) -> Result<Step, SaslError> {
-        if !bool::from(self.nonce.as_bytes().ct_eq(nonce.as_bytes())) {
-            return Err(SaslError::Mismatch("nonce"));
-        }
-        let fixed = [
-            (self.realm == REALM, "realm"),
-            (self.nonce_count == "00000001", "nc"),
-            (self.quality == "auth", "qop"),
-            (self.uri.eq_ignore_ascii_case(DIGEST_URI), "digest-uri"),
-        ];
-        if let Some((_, what)) = fixed.into_iter().find(|(fits, _)| !fits) {
-            return Err(SaslError::Mismatch(what));
-        }
-        let password = passwords.of(&self.user);
-        let secret = self.secret(password.unwrap_or_default());
-        let expected = self.digest_of("AUTHENTICATE", &secret);
-        let fits = bool::from(expected.as_bytes().ct_eq(self.digest.as_bytes()));
-        if password.is_none() || !fits {
-            return Err(SaslError::Denied);
-        }
-        // `rspauth` proves to the client that the server has the password, too.
-        let answer = format!("rspauth={}", self.digest_of("", &secret));
-        Ok(Step::Authenticated { user: self.user, answer })
+    let fixed = [
+        (response.realm == REALM, "realm"),
+        (response.nonce_count == "00000001", "nc"),
+        (response.quality == "auth", "qop"),
+        (response.uri.eq_ignore_ascii_case(DIGEST_URI), "digest-uri"),
+    ];
+    if let Some((_, what)) = fixed.into_iter().find(|(fits, _)| !fits) {
+        return Err(SaslError::Mismatch(what));
     }
-
-    /// HA1 of the RFC, for algorithm md5-sess.
-    fn secret(&self, password: &str) -> String {
-        let credentials = [hashed(&self.user), hashed(&self.realm), hashed(password)].join(&b':');
-        let mut session = Md5::new();
-        session.update(Md5::digest(credentials));
-        session.update(format!(":{}:{}", self.nonce, self.cnonce));
-        if let Some(authzid) = &self.authzid {
-            session.update(format!(":{authzid}"));
-        }
-        hex(&session.finalize())
+    let password = passwords.of(&response.user);
+    let secret = response.secret(password.unwrap_or_default());
+    let expected = response.digest_of("AUTHENTICATE", &secret);
+    let fits = bool::from(expected.as_bytes().ct_eq(response.digest.as_bytes()));
+    if password.is_none() || !fits {
+        return Err(SaslError::Denied);
     }
-
-    fn digest_of(&self, method: &str, secret: &str) -> String {
-        let Self { nonce, nonce_count, cnonce, quality, uri, .. } = self;
-        let request = hex(&Md5::digest(format!("{method}:{uri}")));
-        hex(&Md5::digest(format!("{secret}:{nonce}:{nonce_count}:{cnonce}:{quality}:{request}")))
-    }
-}
-
-/// Returns the bytes that are hashed for a text: ISO 8859-1 if it has no other characters, else UTF-8.
-fn hashed(text: &str) -> Vec<u8> {
-    text.chars()
-        .map(|c| u8::try_from(u32::from(c)).ok())
-        .collect::<Option<_>>()
-        .unwrap_or_else(|| text.as_bytes().to_vec())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// The comma-separated directives of a response, each `name=value` or `name="value"`.
-struct Directives(Vec<(String, Vec<u8>)>);
-
-impl Directives {
-    fn parse(text: &[u8]) -> Option<Self> {
-        let mut directives = Vec::new();
-        let mut rest = text;
-        loop {
-            let skipped = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | b','));
-            rest = &rest[skipped.count()..];
-            if rest.is_empty() {
-                return Some(Self(directives));
-            }
-            let end = rest.iter().position(|byte| *byte == b'=')?;
-            let name = std::str::from_utf8(&rest[..end]).ok()?.trim().to_ascii_lowercase();
-            let (value, after) = value(rest[end + 1..].trim_ascii_start())?;
-            directives.push((name, value));
-            rest = after;
-        }
-    }
-
-    /// Returns a value, or `None` if it is missing or not a valid text. If there are several, the first one counts.
-    fn text(&self, name: &str) -> Option<String> {
-        let value = self.first(name)?;
-        if self.first("charset").is_some_and(|charset| charset.eq_ignore_ascii_case(b"utf-8")) {
-            String::from_utf8(value.to_vec()).ok()
-        } else {
-            Some(value.iter().copied().map(char::from).collect())
-        }
-    }
-
-    fn first(&self, name: &str) -> Option<&[u8]> {
-        self.0.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_slice())
-    }
-}
-
-/// Splits a text into the directive value at its beginning and the rest.
-fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let Some(quoted) = text.strip_prefix(b"\"") else {
-        let end = text.iter().position(|byte| *byte == b',').unwrap_or(text.len());
-        return Some((text[..end].trim_ascii_end().to_vec(), &text[end..]));
-    };
-    let mut value = Vec::new();
-    let mut bytes = quoted.iter().enumerate();
-    loop {
-        match bytes.next()? {
-            (at, b'"') => return Some((value, &quoted[at + 1..])),
-            (_, b'\\') => value.push(*bytes.next()?.1),
-            (_, byte) => value.push(*byte),
-        }
-    }
+    // `rspauth` proves to the client that the server has the password, too.
+    let answer = format!("rspauth={}", response.digest_of("", &secret));
+    Ok(Step::Authenticated { user: response.user, answer })
 }
 
 #[cfg(test)]
 mod tests {
+    use zke_net::digest_md5::RESPONSE_MAX_BYTES;
+
     use super::*;
 
     const NONCE: &str = "OA6MG9tEQGm2hh";
@@ -311,27 +190,6 @@ mod tests {
             Step::Authenticated { user, .. } => user,
             Step::Challenge(_) => panic!("a second challenge"),
         })
-    }
-
-    /// The example of RFC 2831, section 4.
-    #[test]
-    fn digests_are_those_of_the_rfc() {
-        let mut response = Response {
-            user: "chris".to_owned(),
-            realm: "elwood.innosoft.com".to_owned(),
-            nonce: "OA6MG9tEQGm2hh".to_owned(),
-            nonce_count: "00000001".to_owned(),
-            cnonce: "OA6MHXh6VqTrRk".to_owned(),
-            uri: "imap/elwood.innosoft.com".to_owned(),
-            quality: "auth".to_owned(),
-            authzid: None,
-            digest: String::new(),
-        };
-        let secret = response.secret("secret");
-        assert_eq!(response.digest_of("AUTHENTICATE", &secret), "d388dad90d4bbd760a152321f2143af7");
-        assert_eq!(response.digest_of("", &secret), "ea40f60335c427b5527b84dbabcdfffd");
-        response.authzid = Some("other".to_owned());
-        assert_ne!(response.secret("secret"), secret);
     }
 
     /// The challenge as ZooKeeper 3.9.5 sends it, except for the nonce.

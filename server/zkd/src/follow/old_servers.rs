@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use zke_front::auth::sasl::client::respond_to;
 use zke_front::auth::secret::Secret;
+use zke_net::digest_md5::respond_to;
 use zke_wire::{Address, Zxid};
 use zke_zookeeper_peer::{Observer, PeerError, Start, sasl};
 
@@ -121,7 +121,8 @@ impl<'a> OldServers<'a> {
         if let Some((user, password)) = &self.login {
             let (challenge, nonce) = (sasl::challenge(&mut stream)?, format!("{:x}", rand::random::<u128>()));
             let (response, proof) =
-                respond_to((sasl::REALM, sasl::DIGEST_URI), &challenge, &nonce, user, password);
+                respond_to((sasl::REALM, sasl::DIGEST_URI), &challenge, &nonce, user, password.reveal())
+                    .ok_or(PeerError::Unexpected("challenge of the login"))?;
             sasl::respond(&mut stream, &response, &proof)?;
         }
         Ok(stream)
