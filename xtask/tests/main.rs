@@ -4,6 +4,7 @@ mod bench;
 mod empty_cluster;
 mod gitops;
 mod install;
+mod layers;
 mod life_cycle;
 mod named_tests;
 mod registry;

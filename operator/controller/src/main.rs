@@ -1,7 +1,7 @@
 //! `zke-operator`: runs ZkEnsembles on Kubernetes.
 //!
 //! Each reconciled kind has a folder: [`ensemble`], [`backup`], [`schedule`], [`recovery`], [`restore`], [`user`] and
-//! [`pravega`]. None of them imports another. The other folders are shared, and import no reconciler. `tests/layers.rs` states the whole order.
+//! [`pravega`]. None of them imports another. The other folders are shared, and import no reconciler. `xtask/tests/layers.rs` states the whole order.
 
 mod access;
 mod args;

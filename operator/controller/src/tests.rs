@@ -2,5 +2,4 @@
 
 mod argo_cd;
 mod fields;
-mod layers;
 mod released;
