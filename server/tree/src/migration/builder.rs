@@ -14,7 +14,7 @@ use crate::state::session::Session;
 use crate::tree::node::Extra;
 use crate::tree::quota::recount;
 use crate::tree::quota_text::STATS;
-use crate::tree::{NewNode, Place, Tree, is_fresh, quota};
+use crate::tree::{NewNode, Place, Tree, is_fresh};
 
 /// The length of the number at the end of a sequential node's name.
 const SEQUENCE_DIGITS: usize = 10;
