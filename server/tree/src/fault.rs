@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 21] = [
+pub const MUTANTS: [&str; 23] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -55,6 +55,8 @@ pub const MUTANTS: [&str; 21] = [
     "read-without-lease",
     "no-back-pressure",
     "too-old-for-its-client",
+    "batch-restored-twice",
+    "own-epoch-while-following",
 ];
 
 /// Whether this mutant is enabled in this process.

@@ -160,7 +160,10 @@ impl State {
     /// its commands. The first entry of a higher term raises the epoch of the zxid by one. The
     /// entry itself uses no zxid.
     pub fn begin_entry(&mut self, index: LogIndex, term: Term) {
-        if term > self.facts.applied.1 && !self.is_following() {
+        let assigns_zxids = !self.is_following();
+        #[cfg(feature = "fault")]
+        let assigns_zxids = assigns_zxids || crate::fault::is_on("own-epoch-while-following");
+        if term > self.facts.applied.1 && assigns_zxids {
             self.facts.zxid = Zxid::new(self.facts.zxid.epoch() + 1, first_counter());
         }
         self.facts.applied = (index, term);

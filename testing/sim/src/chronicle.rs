@@ -1,6 +1,7 @@
 //! The ordered record of a simulation. It has the observations of clients and members for the checker, and the actions
 //! of the harness for debugging.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use openraft_rt_sim::SimInstant;
@@ -15,18 +16,21 @@ pub enum Line {
     Note { at_us: u64, what: String },
     /// An event for the checker.
     Seen(Box<Event>),
+    /// The first successful command of one of the [`kinds`](crate::kinds).
+    FirstApplied(&'static str),
 }
 
 /// The lines of one world.
 pub struct Chronicle {
     start: SimInstant,
     lines: Mutex<Vec<Line>>,
+    kinds: Mutex<BTreeSet<&'static str>>,
 }
 
 impl Chronicle {
     /// Starts a record at the current virtual time.
     pub fn begin() -> Chronicle {
-        Chronicle { start: SimInstant::now(), lines: Mutex::default() }
+        Chronicle { start: SimInstant::now(), lines: Mutex::default(), kinds: Mutex::default() }
     }
 
     /// Microseconds of virtual time since the start of the record.
@@ -43,6 +47,12 @@ impl Chronicle {
         self.lines.lock().push(Line::Seen(Box::new(event)));
     }
 
+    pub(crate) fn applied(&self, kind: &'static str) {
+        if self.kinds.lock().insert(kind) {
+            self.lines.lock().push(Line::FirstApplied(kind));
+        }
+    }
+
     pub fn take(&self) -> Vec<Line> {
         std::mem::take(&mut *self.lines.lock())
     }
@@ -52,7 +62,7 @@ impl Chronicle {
 pub fn events(lines: &[Line]) -> impl Iterator<Item = Event> {
     lines.iter().filter_map(|line| match line {
         Line::Seen(event) => Some((**event).clone()),
-        Line::Note { .. } => None,
+        Line::Note { .. } | Line::FirstApplied(_) => None,
     })
 }
 
@@ -61,6 +71,7 @@ impl fmt::Display for Line {
         match self {
             Line::Note { at_us, what } => write!(f, "{} | {what}", at(*at_us)),
             Line::Seen(event) => show(event, f),
+            Line::FirstApplied(kind) => write!(f, "             | the first {kind}"),
         }
     }
 }

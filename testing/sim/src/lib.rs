@@ -6,7 +6,7 @@
 //!
 //! [`random::run`] starts random clients while a [`nemesis`] injects faults into disks, processes,
 //! the network and the membership. The checker then judges what the clients saw. The same seed
-//! gives the same run, event by event.
+//! gives the same run, event by event. Each other [`scenario`] interrupts one long operation.
 //!
 //! This crate never uses a real clock, threads, files, or randomness that does not come from the
 //! seed.
@@ -16,12 +16,14 @@ pub mod client;
 pub mod commands;
 pub mod connection;
 pub mod entrance;
+pub mod kinds;
 pub mod limits;
 pub mod nemesis;
 pub mod network;
 mod panics;
 mod process_time;
 pub mod random;
+pub mod scenario;
 pub mod slow_disk;
 pub mod stranger;
 pub mod ttl;

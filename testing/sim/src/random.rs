@@ -47,6 +47,21 @@ pub struct Outcome {
     pub summary: String,
 }
 
+impl Outcome {
+    /// Whether a member has applied a command of this kind successfully.
+    pub fn has_applied(&self, kind: &'static str) -> bool {
+        self.lines.contains(&Line::FirstApplied(kind))
+    }
+
+    /// Returns the number of notes that begin with this text.
+    pub(crate) fn notes(&self, start: &str) -> usize {
+        self.lines
+            .iter()
+            .filter(|line| matches!(line, Line::Note { what, .. } if what.starts_with(start)))
+            .count()
+    }
+}
+
 /// Runs one seed and judges it.
 pub fn run(seed: u64) -> Outcome {
     run_with(seed, Habit::Everything)
@@ -90,7 +105,7 @@ pub fn judged<F: Future<Output = ()> + Send + 'static>(
 /// Converts a panic message into a finding. Messages of the harness already name their check. All others are assertions
 /// of a member.
 fn finding_of(said: &str) -> String {
-    const ORACLES: [&str; 7] = ["LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:"];
+    const ORACLES: [&str; 8] = ["LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:"];
     match said {
         said if ORACLES.iter().any(|oracle| said.starts_with(oracle)) => said.to_owned(),
         // The simulation stopped, or did not advance in time.

@@ -1,6 +1,7 @@
 //! Records what a member reports while it runs.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use zke_check::event::Event;
@@ -10,6 +11,7 @@ use zke_tree::{Applied, LogIndex, Origin, State};
 use zke_wire::SessionId;
 
 use crate::chronicle::Chronicle;
+use crate::kinds;
 
 /// The size of the longest command that is recorded. Formatting longer ones would take most of the time of a run.
 const SHOWN_BYTES_MAX: usize = 4 << 10;
@@ -21,6 +23,7 @@ pub struct Witness {
     pub hub: Arc<Hub>,
     /// Sessions with activity, in addition to those of connections.
     pub touched: Mutex<Vec<SessionId>>,
+    pub has_installed_snapshot: AtomicBool,
 }
 
 impl Observer for Witness {
@@ -32,6 +35,7 @@ impl Observer for Witness {
             _ => format!("{:?}", applied.command),
         };
         self.chronicle.note(format!("member {member} applied {who} {sequence} at {zxid}: {command}"));
+        kinds::of(applied).into_iter().for_each(|kind| self.chronicle.applied(kind));
         self.hub.applied(state, applied, own);
     }
 
@@ -56,6 +60,7 @@ impl Observer for Witness {
 
     fn replaced(&self, state: &State) {
         self.chronicle.note(format!("member {} installed a snapshot", self.member));
+        self.has_installed_snapshot.store(true, Relaxed);
         self.hub.replaced(state);
     }
 

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
-use zke_consensus::{AsyncRuntime, MemberHandle, Options, PeerNode, Role, Serving};
+use zke_consensus::{AsyncRuntime, Configured, MemberHandle, Options, PeerNode, Role, Serving};
 use zke_front::clients::Clients;
 use zke_front::options::Options as FrontOptions;
 use zke_storage::SimDisk;
 use zke_storage::disk::{Fault, Point};
-use zke_wire::SessionId;
+use zke_wire::{Server, SessionId};
 
 use crate::chronicle::{Chronicle, Line};
 use crate::entrance;
@@ -147,6 +147,16 @@ pub fn run_with<F: Future<Output = ()> + Send + 'static>(
     std::mem::take(&mut *lines.lock())
 }
 
+/// The options of servers whose files list this many participants.
+pub fn listing(members: usize) -> Options {
+    let line = |member| format!("server.{member}=member-{member}:2888:3888");
+    let server = |member: usize| Server::parse_line(&line(member)).expect("a server line");
+    Options {
+        configured: Configured::ByClients { first: (0..members).map(server).collect() },
+        ..Options::default()
+    }
+}
+
 fn address(member: usize) -> PeerNode {
     PeerNode { name: format!("server.{member}"), address: format!("member-{member}:2888") }
 }
@@ -224,6 +234,11 @@ impl World {
 
     pub fn exists(&self, member: usize, path: &str) -> bool {
         self.member(member).state().read().exists(path, &[]).is_ok()
+    }
+
+    /// Whether the current process of a member has installed a snapshot from a leader.
+    pub fn has_installed_snapshot(&self, member: usize) -> bool {
+        self.process(member).is_some_and(|process| process.witness.has_installed_snapshot.load(Relaxed))
     }
 
     pub fn has_session(&self, member: usize, session: SessionId) -> bool {

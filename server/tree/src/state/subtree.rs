@@ -93,6 +93,8 @@ impl State {
         };
         // The last batch of a killed run can be applied after the next run has read the progress.
         let handled = (progress.position - batch.position).min(batch.nodes.len() as u64) as usize;
+        #[cfg(feature = "fault")]
+        let handled = if crate::fault::is_on("batch-restored-twice") { 0 } else { handled };
         let mut changes = vec![NodeChange::NotCounted; handled];
         let mut transaction = self.begin_transaction(scratch);
         let restored: Result<(), RestoreStop> = batch.nodes[handled..].iter().try_for_each(|node| {

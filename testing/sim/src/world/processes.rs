@@ -180,7 +180,13 @@ impl World {
         let of_clients = self.inner.front_options.lock().clone();
         let hub = Arc::new(Hub::new(stats.clone(), Arc::new(Accounts::new(of_clients.limits, || 0))));
         let (chronicle, touched) = (self.inner.chronicle.clone(), Mutex::default());
-        let witness = Arc::new(Witness { member, chronicle, hub: hub.clone(), touched });
+        let witness = Arc::new(Witness {
+            member,
+            chronicle,
+            hub: hub.clone(),
+            touched,
+            has_installed_snapshot: false.into(),
+        });
         let (fresh_member_id, options) = (self.fresh_member_id(), &self.inner.options);
         let setup = Setup {
             log_disk: disk.clone(),

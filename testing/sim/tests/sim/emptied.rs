@@ -8,10 +8,10 @@ use rand::{Rng as _, SeedableRng as _};
 use zke_consensus::Options;
 use zke_sim::commands::{begin, create};
 use zke_sim::random::{Crowd, judged};
-use zke_sim::world::End;
+use zke_sim::world::{End, listing};
 use zke_sim::{World, world};
 
-use crate::first_start::{listing, start};
+use crate::first_start::start;
 use crate::random::seeds;
 
 /// Time limit for one replacement without faults.

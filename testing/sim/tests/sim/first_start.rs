@@ -3,25 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use zke_consensus::{Configured, Options};
-use zke_sim::world::PATIENCE;
+use zke_sim::world::{PATIENCE, listing};
 use zke_sim::{World, world};
 use zke_tree::{Command, EnsembleId};
-use zke_wire::Server;
 
 const MEMBERS: usize = 5;
 /// Time limit for an election, and for members that join later.
 const DEADLINE: Duration = Duration::from_secs(30);
-
-/// The options of servers whose files list this many participants.
-pub fn listing(members: usize) -> Options {
-    let line = |member| format!("server.{member}=member-{member}:2888:3888");
-    let server = |member: usize| Server::parse_line(&line(member)).expect("a server line");
-    Options {
-        configured: Configured::ByClients { first: (0..members).map(server).collect() },
-        ..Options::default()
-    }
-}
 
 fn ensembles(world: &World) -> BTreeSet<EnsembleId> {
     let running = world.running().into_iter();

@@ -16,7 +16,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
-use zke_sim::random;
+use zke_sim::scenario::Scenario;
 use zke_tree::fault::MUTANTS;
 
 /// The ways to find a mutant: a random run, and a test of `scripts` if random runs find it rarely
@@ -24,6 +24,8 @@ use zke_tree::fault::MUTANTS;
 struct Find {
     mutant: &'static str,
     oracle: &'static str,
+    /// The scenario of the random runs.
+    scenario: Scenario,
     /// The first seed to try. `None` if random runs find the mutant rarely or never.
     seed: Option<u64>,
     /// The check that finds the mutant in a script, and the script's name.
@@ -31,11 +33,11 @@ struct Find {
 }
 
 const fn find(mutant: &'static str, oracle: &'static str, seed: u64) -> Find {
-    Find { mutant, oracle, seed: Some(seed), script: None }
+    Find { mutant, oracle, scenario: Scenario::Clients, seed: Some(seed), script: None }
 }
 
 const fn find_by_script(mutant: &'static str, oracle: &'static str, script: &'static str) -> Find {
-    Find { mutant, oracle, seed: None, script: Some((oracle, script)) }
+    Find { mutant, oracle, scenario: Scenario::Clients, seed: None, script: Some((oracle, script)) }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +53,10 @@ impl Find {
         ways.map(|(oracle, by)| (self.mutant, oracle, by))
     }
 
+    const fn within(self, scenario: Scenario) -> Find {
+        Find { scenario, ..self }
+    }
+
     const fn and_by(self, oracle: &'static str, script: &'static str) -> Find {
         Find { script: Some((oracle, script)), ..self }
     }
@@ -58,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 21] = [
+const FINDS: [Find; 23] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "EQ", 4).and_by("EQ", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -84,14 +90,16 @@ const FINDS: [Find; 21] = [
     find("read-without-lease", "SES", 1),
     find("no-back-pressure", "COST", 1),
     find("too-old-for-its-client", "SEQ", 1),
+    find("batch-restored-twice", "MODEL", 1).within(Scenario::Subtree),
+    find("own-epoch-while-following", "MODEL", 1).within(Scenario::Follow),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the
 /// simulation. START: a member does not start on its disk. TTL: a node is deleted early or never.
 /// ASSERTION: an assertion of a member failed. COST: a request causes more work than its size
-/// allows.
-const ORACLES: [&str; 12] =
-    ["LIN", "SEQ", "ZX", "SES", "WAT", "DUR", "EQ", "LIVE", "START", "TTL", "ASSERTION", "COST"];
+/// allows. MODEL: a member differs from the model of a scenario.
+const ORACLES: [&str; 13] =
+    ["LIN", "SEQ", "ZX", "SES", "WAT", "DUR", "EQ", "LIVE", "START", "TTL", "ASSERTION", "COST", "MODEL"];
 /// The CPU time of one run, in seconds. A run takes a few seconds, and detects hangs in virtual time itself. This limit is
 /// for runs in which virtual time does not advance.
 const CPU_S_MAX: u32 = 240;
@@ -206,7 +214,9 @@ fn one_seed() {
     let seed = std::env::var("ZKE_SIM_FIRST").map_or(1, |text| text.parse().expect("a number"));
     // The test harness prints the name of the test without a line break.
     println!();
-    random::run(seed).findings.iter().for_each(|finding| println!("{finding}"));
+    let find = FINDS.iter().find(|find| zke_tree::fault::is_on(find.mutant));
+    let scenario = find.map_or(Scenario::Clients, |find| find.scenario);
+    scenario.run(seed).findings.iter().for_each(|finding| println!("{finding}"));
 }
 
 /// Lists the seeds that find each mutant, or only the mutant in `ZKE_MUTANT_ONLY`.

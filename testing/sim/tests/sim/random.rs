@@ -1,4 +1,4 @@
-//! Random clients and random faults, judged by the checker. `ZKE_SIM_SEEDS` and `ZKE_SIM_FIRST`
+//! Runs each scenario with random faults. `ZKE_SIM_SEEDS` and `ZKE_SIM_FIRST`
 //! select the seeds.
 #![allow(clippy::print_stdout, reason = "a failed seed tells what happened")]
 
@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use zke_consensus::Options;
-use zke_handle::Habit;
-use zke_sim::random;
+use zke_sim::scenario::Scenario;
+use zke_sim::{kinds, random};
 
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
@@ -21,26 +21,47 @@ pub fn seeds(count: u64) -> Range<u64> {
 
 #[test]
 fn no_seed_shows_clients_incorrect_behavior() {
-    run_all(seeds(6), Habit::Everything);
+    run_all(Scenario::Clients, 6);
 }
 
 #[test]
 fn no_seed_breaks_the_writes_of_keeper() {
-    run_all(seeds(3), Habit::Keeper);
+    run_all(Scenario::KeeperClients, 3);
 }
 
-fn run_all(seeds: Range<u64>, writers: Habit) {
+#[test]
+fn no_seed_breaks_the_restore_of_a_subtree() {
+    run_all(Scenario::Subtree, 2);
+}
+
+#[test]
+fn no_seed_breaks_the_move_from_zookeeper() {
+    run_all(Scenario::Follow, 2);
+}
+
+#[test]
+fn no_seed_breaks_a_rare_command() {
+    run_all(Scenario::RareCommands, 1);
+}
+
+/// Runs the selected seeds. If they include the default ones, they must apply every kind of command of the scenario.
+fn run_all(scenario: Scenario, default_count: u64) {
+    let seeds = seeds(default_count);
+    let has_defaults = (1..=default_count).all(|seed| seeds.contains(&seed));
+    let mut missing: Vec<_> = kinds::required_of(scenario).filter(|_| has_defaults).collect();
     let mut failed = Vec::new();
     for seed in seeds {
         let begun = Instant::now();
-        let outcome = random::run_with(seed, writers);
-        println!("seed {seed}: {} ({} ms)", outcome.summary, begun.elapsed().as_millis());
+        let outcome = scenario.run(seed);
+        missing.retain(|kind| !outcome.has_applied(kind));
+        println!("{scenario:?}, seed {seed}: {} ({} ms)", outcome.summary, begun.elapsed().as_millis());
         if !outcome.findings.is_empty() {
             println!("{outcome}");
             failed.push(seed);
         }
     }
     assert!(failed.is_empty(), "seeds {failed:?} failed; their records are above");
+    assert!(missing.is_empty(), "no run of {scenario:?} has applied {missing:?}");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use openraft_rt_sim::SimRuntime;
 use zke_consensus::{AsyncRuntime, MemberStatus};
 use zke_sim::chronicle::Line;
 use zke_sim::commands::{SESSION, begin, create};
+use zke_sim::scenario::Scenario;
 use zke_sim::world::End;
 use zke_sim::{World, world};
 use zke_tree::Command;
@@ -55,6 +56,13 @@ fn the_same_seed_gives_the_same_history() {
     assert_eq!(first, run(7));
     assert!(first.len() > 10, "the history has the acknowledged writes in it: {first:?}");
     assert_ne!(first, run(8));
+}
+
+#[test]
+fn the_same_seed_interrupts_the_same_steps() {
+    for scenario in [Scenario::Subtree, Scenario::Follow, Scenario::RareCommands] {
+        assert!(scenario.run(5).lines == scenario.run(5).lines, "two runs of {scenario:?} differ");
+    }
 }
 
 #[test]

@@ -1,0 +1,40 @@
+//! The scenarios that run with random seeds. Together, they apply all [`kinds`](crate::kinds) of commands.
+//!
+//! The checker judges those with random clients. The folder has the others, which compare the members with a model of
+//! their own, and the `driver` that interrupts their steps.
+
+mod driver;
+mod follow;
+mod rare_commands;
+mod subtree;
+
+use zke_handle::Habit;
+
+use crate::random::{self, Outcome};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scenario {
+    /// Random clients under random faults.
+    Clients,
+    /// The same, with the writes of ClickHouse Keeper.
+    KeeperClients,
+    /// Restores of subtrees.
+    Subtree,
+    /// The move from a ZooKeeper, from the first copy to the take-over.
+    Follow,
+    /// The commands that no other scenario is certain to propose.
+    RareCommands,
+}
+
+impl Scenario {
+    /// Runs one seed and judges it.
+    pub fn run(self, seed: u64) -> Outcome {
+        match self {
+            Scenario::Clients => random::run(seed),
+            Scenario::KeeperClients => random::run_with(seed, Habit::Keeper),
+            Scenario::Subtree => subtree::run(seed),
+            Scenario::Follow => follow::run(seed),
+            Scenario::RareCommands => rare_commands::run(seed),
+        }
+    }
+}
