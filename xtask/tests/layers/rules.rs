@@ -92,6 +92,7 @@ mod tests {
             "use crate::{low::{C as _, D,}, Renamed};",
             "use {std::fs, crate::{high::{self as other}}};",
             "fn f<'a>(_: &'a str) { g('\"', '\\'', \"\\\"//\", r#\"\"\\\"#, crate::A::<u8>::new(), \"\") }",
+            "fn f<'a>(_: crate::A, _: &'a str) {}",
             "macro_rules! m { () => { $crate::high::f() } }",
             "#[cfg(test)] mod tests { fn f() {} } type T = super::A;",
             "struct S { #[cfg(test)] a: u8, b: crate::A }",
