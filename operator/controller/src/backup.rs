@@ -194,8 +194,7 @@ impl Run<'_> {
             job::copy_image_and_placement(&mut job, request, &pod);
         }
         job::record_spec(&mut job, ensemble);
-        let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
-        objects::create(&jobs, &job, "creating the backup's Job").await?;
+        objects::create(client, &job).await?;
         tracing::info!(backup = request.name, member, "created the Job of a backup");
         Ok(())
     }

@@ -4,21 +4,21 @@
 //! and the StatefulSet does not adopt them.
 
 pub mod archive;
+pub mod check;
 pub mod destination;
 pub mod objects;
 pub mod obstacle;
 pub mod outcome;
+pub mod outline;
 pub mod restores;
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::batch::v1::JobSpec;
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, Container, PersistentVolumeClaimVolumeSource, PodSecurityContext, PodSpec,
     PodTemplateSpec, ResourceRequirements, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use kube::api::ObjectMeta;
 
 use crate::kubernetes::pods::mount_read_only;
 use crate::model::ensemble::Ensemble;
@@ -33,12 +33,6 @@ pub const REPORT_PATH: &str = "/dev/termination-log";
 /// The number of retries. Two are enough if a drain or a node failure kills a pod. After three failures, the node is
 /// not the cause.
 pub const BACKOFF_LIMIT: i32 = 2;
-/// The labels and annotations that switch the sidecars of Istio and Linkerd off.
-const NO_SIDECAR: [(&str, &str); 2] =
-    [("sidecar.istio.io/inject", "false"), ("linkerd.io/inject", "disabled")];
-
-/// The label for which Azure's webhook gives a pod the identity of its ServiceAccount.
-const AZURE_IDENTITY_LABEL: &str = "azure.workload.identity/use";
 
 /// The access of a Job to its claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,36 +77,6 @@ pub fn mount_claim(pod: &mut PodSpec, claim: &str, path: &str, mount: Mount) {
     // Others may be able to create symbolic links on the claim.
     // Newer settings are variables, because older servers refuse a flag that they do not know.
     container.env.get_or_insert_default().push(variable("ZKD_BACKUP_VOLUME", path));
-}
-
-/// Builds the spec of a Job, without a time limit.
-pub fn spec(ensemble: Option<&Ensemble>, labels: BTreeMap<String, String>, pod: PodSpec) -> JobSpec {
-    JobSpec {
-        backoff_limit: Some(BACKOFF_LIMIT),
-        template: template(ensemble, labels, pod),
-        ..JobSpec::default()
-    }
-}
-
-/// Builds the pod template of a Job. If the members opt out of a service mesh, the Job does too, because a sidecar that
-/// keeps running prevents it from completing.
-pub fn template(
-    ensemble: Option<&Ensemble>,
-    mut labels: BTreeMap<String, String>,
-    pod: PodSpec,
-) -> PodTemplateSpec {
-    let members = ensemble.and_then(|ensemble| members(ensemble).metadata).unwrap_or_default();
-    let switches = |all: Option<BTreeMap<String, String>>| {
-        all.into_iter().flatten().filter(|(key, value)| NO_SIDECAR.contains(&(key, value)))
-    };
-    labels.extend(switches(members.labels));
-    if archive::needs_azure_identity(&pod) {
-        labels.insert(AZURE_IDENTITY_LABEL.to_owned(), "true".to_owned());
-    }
-    let annotations =
-        Some(switches(members.annotations).collect()).filter(|all: &BTreeMap<_, _>| !all.is_empty());
-    let metadata = ObjectMeta { labels: Some(labels), annotations, ..ObjectMeta::default() };
-    PodTemplateSpec { metadata: Some(crate::model::metadata::inherit(ensemble, metadata)), spec: Some(pod) }
 }
 
 fn members(ensemble: &Ensemble) -> PodTemplateSpec {

@@ -91,15 +91,12 @@ pub(super) async fn finalize(run: &Run<'_>) -> Result<Action, Error> {
             remove_finalizer(client, object).await?;
         }
         Removal::Start => {
-            let jobs: Api<Job> = Api::namespaced(client.clone(), &request.namespace);
-            let job = wanted_job(client, &request, path).await?;
-            objects::create(&jobs, &job, "creating the Job that removes the archive").await?;
+            objects::create(client, &wanted_job(client, &request, path).await?).await?;
         }
         Removal::Done(outcome_of_removal) => {
             let cause = match (&remover, outcome_of_removal) {
                 (Some(job), RemovalOutcome::LeftBehind(OrphanReason::JobFailed)) => {
-                    let uid = job.uid().unwrap_or_default();
-                    let pods = objects::pods(client, &request.namespace, &uid).await?;
+                    let pods = objects::pods(client, job).await?;
                     let JobFailure { reason, message } = outcome::failure_of(job, &pods);
                     Some(format!("{reason}: {message}"))
                 }
@@ -173,10 +170,7 @@ async fn unreachable(client: &Client, request: &Request) -> Result<Option<String
 /// Returns what prevents the progress of a Job that has not ended.
 async fn blocking_problem(client: &Client, job: Option<&Job>) -> Result<Option<String>, Error> {
     let Some(job) = job.filter(|job| outcome::state(job) == JobState::Active) else { return Ok(None) };
-    let pods =
-        objects::pods(client, &job.namespace().unwrap_or_default(), &job.uid().unwrap_or_default()).await?;
-    let obstacle = obstacle::read(client, job, &pods).await;
-    Ok(outcome::blocking_problem(&pods, obstacle.as_deref()))
+    Ok(obstacle::explain(client, job, &objects::pods(client, job).await?).await)
 }
 
 /// Builds the Job that removes the archive, from the current spec of the ensemble.

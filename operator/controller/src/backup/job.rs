@@ -3,21 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSecurityContext};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use serde_json::json;
 use zke_api::{ENSEMBLE_ID_ANNOTATION, JobUser, Quantity, RecordedSpec};
 
 use crate::backup::request::{FAILED_MEMBERS_ANNOTATION, Request};
 use crate::job::objects::server;
+use crate::job::outline::Outline;
 use crate::job::{self, Mount, REPORT_PATH, archive};
-use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
 use crate::model::image;
-use crate::model::metadata::inherit;
-use crate::model::names::{ADMIN_PORT, ENSEMBLE_LABEL};
+use crate::model::names::ADMIN_PORT;
 use crate::model::pod_ids::PodIds;
 use crate::pod::pod_template::{TLS_PATH, variable};
 use crate::text::digest;
@@ -73,20 +71,14 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
         variables.insert(0, variable("ZKD_BACKUP_ENSEMBLE_ID", id));
     }
     let pod = job::with_certificate(pod, names.backup_tls_secret());
-    let own = ObjectMeta {
-        annotations: Some(annotations),
-        owner_references: Some(vec![request.owner.clone()]),
-        ..metadata(request, request.job())
-    };
-    Job {
-        metadata: inherit(Some(ensemble), own),
-        spec: Some(JobSpec {
-            active_deadline_seconds: Some(remaining_s),
-            backoff_limit: Some(request.retries_left()),
-            ..job::spec(Some(ensemble), labels(request), pod)
-        }),
-        ..Job::default()
+    Outline {
+        annotations,
+        owner: Some(request.owner.clone()),
+        deadline_s: remaining_s,
+        retries: request.retries_left(),
+        ..outline(request, request.job())
     }
+    .build(Some(ensemble), pod)
 }
 
 /// Returns the `spec.jobResources` with which the Job of a backup was created.
@@ -158,15 +150,12 @@ pub fn removal(
         Some(_) => removal_context(context, request.status.job_user.as_ref()),
         None => context,
     });
-    Job {
-        metadata: inherit(ensemble, metadata(request, request.removal_job())),
-        spec: Some(JobSpec {
-            active_deadline_seconds: Some(REMOVAL_DEADLINE_S),
-            ttl_seconds_after_finished: Some(REMOVAL_KEPT_S),
-            ..job::spec(ensemble, labels(request), pod)
-        }),
-        ..Job::default()
+    Outline {
+        deadline_s: REMOVAL_DEADLINE_S,
+        kept_s: Some(REMOVAL_KEPT_S),
+        ..outline(request, request.removal_job())
     }
+    .build(ensemble, pod)
 }
 
 /// Adds the annotation that [`is_outdated`] compares.
@@ -199,23 +188,9 @@ fn removal_context(context: PodSecurityContext, writer: Option<&JobUser>) -> Pod
     }
 }
 
-fn metadata(request: &Request, name: String) -> ObjectMeta {
-    ObjectMeta {
-        name: Some(name),
-        namespace: Some(request.namespace.clone()),
-        labels: Some(labels(request)),
-        ..ObjectMeta::default()
+fn outline(request: &Request, name: String) -> Outline<'_> {
+    Outline {
+        label: Some((BACKUP_LABEL, &request.name)),
+        ..Outline::new(name, "zkd-backup", &request.namespace, &request.spec.ensemble_ref.name)
     }
-}
-
-fn labels(request: &Request) -> BTreeMap<String, String> {
-    let ensemble = &request.spec.ensemble_ref.name;
-    [
-        ("app.kubernetes.io/name", "zkd-backup"),
-        (MANAGED_BY_LABEL, FIELD_MANAGER),
-        (BACKUP_LABEL, &request.name),
-        (ENSEMBLE_LABEL, ensemble),
-    ]
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .into()
 }

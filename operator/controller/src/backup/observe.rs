@@ -41,7 +41,7 @@ impl Observation {
         let job = job(client, &request.namespace, &request.job()).await?;
         let mut observation = Self::of(job, Vec::new());
         if let Some(job) = observation.own_job(request).cloned() {
-            observation.pods = pods(client, &request.namespace, &job.uid().unwrap_or_default()).await?;
+            observation.pods = pods(client, &job).await?;
             if outcome::state(&job) == JobState::Active {
                 observation.obstacle = obstacle::read(client, &job, &observation.pods).await;
             }

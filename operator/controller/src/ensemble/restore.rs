@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams, Preconditions};
+use kube::api::PropagationPolicy::Background;
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::{
@@ -24,9 +25,11 @@ use zke_plan::{EnsembleId, JobState, MemberId};
 use crate::ensemble::claims::capacity;
 pub use crate::ensemble::restore::source::Source;
 use crate::error::Error;
+use crate::job::check::{self, Finding};
 use crate::job::destination::keys_revision;
-use crate::job::objects::with_writer;
-use crate::job::{obstacle, outcome};
+use crate::job::objects::{self, with_writer};
+use crate::job::obstacle;
+use crate::job::outcome::{self, JobFailure};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::image;
@@ -61,6 +64,8 @@ pub struct Restoration {
     pub source: Option<Source>,
     /// The data that must be checked before anything is started, by Job name.
     checks: BTreeMap<String, Data>,
+    /// The image of these checks.
+    image: String,
     /// Jobs whose result is no longer valid: the spec or the data may have changed since, or the report is lost.
     outdated: Vec<Job>,
     /// The data for the first member. `None` until everything is checked.
@@ -109,11 +114,13 @@ impl Restoration {
             Self { restore: state(restore), given_up: given_up.cloned(), target, ..Self::default() };
         match found {
             ArchiveLookup::Data { all, revision } => {
-                let named =
-                    all.into_iter().map(|data| (check_job(ensemble, &source, &data.files, &revision), data));
+                seen.image = check::image(client, ensemble).await?;
+                let named = all
+                    .into_iter()
+                    .map(|data| (check_job(ensemble, &source, &data.files, &seen.image, &revision), data));
                 seen.checks = named.collect();
                 seen.outdated = earlier_checks(&jobs, &ensemble.names.check_archive_job(""), &seen.checks);
-                seen.check = combined_state(seen.checks.keys().map(|name| state(jobs.get(name))));
+                seen.read_checks(client, &jobs).await?;
             }
             ArchiveLookup::Changing(message) => {
                 let is_check = |job: &Job| job.name_any().starts_with(&ensemble.names.check_archive_job(""));
@@ -132,28 +139,38 @@ impl Restoration {
         }
         seen.source = Some(source);
         if let Some(job) = restore {
-            seen.restore_message = explain(client, &job.name_any(), job).await?;
+            seen.restore_message = explain(client, job).await?;
         }
         if seen.check == JobState::Succeeded {
             seen.choose(client, &jobs).await?;
-        } else if seen.check_message.is_none() {
-            let begun = seen.checks.iter().filter_map(|(name, data)| Some((jobs.get(name)?, data)));
-            let telling: Vec<_> = begun.filter(|(job, _)| state(Some(job)) == seen.check).collect();
-            for (job, data) in telling {
-                if outcome::is_out_of_attempts(job) && are_all_deleted(&pods_of(client, job).await?) {
-                    // No report shows that the data is the cause.
-                    seen.outdated.push(job.clone());
-                    seen.check = JobState::Absent;
-                    break;
-                }
-                seen.check_message = explain(client, &data.files.read_by(job), job).await?;
-                if seen.check_message.is_some() {
-                    break;
-                }
-            }
         }
         seen.unconfirmed = created.and_then(|job| seen.doubt_about(job));
         Ok(seen)
+    }
+
+    /// Sets the combined state of the checks, and the message of the first one in that state.
+    async fn read_checks(&mut self, client: &Client, jobs: &BTreeMap<String, Job>) -> Result<(), Error> {
+        let mut found = Vec::new();
+        for (name, data) in &self.checks {
+            let Some(job) = jobs.get(name) else {
+                found.push((JobState::Absent, None));
+                continue;
+            };
+            let (state, problem) = match check::read(client, job).await? {
+                Finding::Pending(problem) => (state(Some(job)), problem),
+                Finding::Passed(_) => (JobState::Succeeded, None),
+                Finding::Failed(failure) => (JobState::Failed, Some(with_advice(&failure))),
+                Finding::Interrupted(_) => {
+                    self.outdated.push(job.clone());
+                    (JobState::Absent, None)
+                }
+            };
+            found.push((state, problem.map(|problem| format!("{}: {problem}", data.files.read_by(job)))));
+        }
+        self.check = combined_state(found.iter().map(|(state, _)| *state));
+        self.check_message =
+            found.into_iter().filter(|(state, _)| *state == self.check).find_map(|(_, message)| message);
+        Ok(())
     }
 
     /// Returns why the data of an import Job may be outdated, and how to accept it. `None` for an archive.
@@ -181,7 +198,7 @@ impl Restoration {
                 return Ok(());
             };
             let pods = match jobs.get(name) {
-                Some(job) => pods_of(client, job).await?,
+                Some(job) => objects::pods(client, job).await?,
                 None => Vec::new(),
             };
             let Some(position) = outcome::position(&pods) else {
@@ -203,12 +220,12 @@ impl Restoration {
     pub async fn check_archive(&self, client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
         if !self.outdated.is_empty() {
             for job in &self.outdated {
-                delete(client, job).await?;
+                objects::delete(client, job, Background).await?;
             }
             return Ok(());
         }
         for (name, data) in &self.checks {
-            create(client, ensemble, jobs::check(ensemble, name.clone(), &data.files)).await?;
+            create(client, ensemble, jobs::check(ensemble, name.clone(), &data.files, &self.image)).await?;
         }
         Ok(())
     }
@@ -224,7 +241,7 @@ impl Restoration {
     ) -> Result<(), Error> {
         let gone = || Error::ArchiveGone { ensemble: ensemble.names.name.clone() };
         if let Some(job) = &self.given_up {
-            return delete(client, job).await;
+            return objects::delete(client, job, Background).await;
         }
         let data = self.data.as_ref().ok_or_else(gone)?;
         let mut job = jobs::restore(ensemble, data, ordinal, member_id, ensemble_id);
@@ -248,8 +265,8 @@ impl Files {
 
 /// Returns the name of the Job that checks these files. The pod of a Job never changes, so the name depends on the
 /// whole pod: a corrected spec gets another Job. So does another `revision` of the data.
-fn check_job(ensemble: &Ensemble, source: &Source, files: &Files, revision: &str) -> String {
-    let pod = json!(jobs::check(ensemble, String::new(), files).spec);
+fn check_job(ensemble: &Ensemble, source: &Source, files: &Files, image: &str, revision: &str) -> String {
+    let pod = json!(jobs::check(ensemble, String::new(), files, image).spec);
     ensemble.names.check_archive_job(&source.digest(&format!("{pod}{revision}")))
 }
 
@@ -260,10 +277,6 @@ fn earlier_checks(jobs: &BTreeMap<String, Job>, prefix: &str, checks: &BTreeMap<
     earlier.map(|(_, job)| job).filter(|job| job.metadata.deletion_timestamp.is_none()).cloned().collect()
 }
 
-fn are_all_deleted(pods: &[Pod]) -> bool {
-    pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_some())
-}
-
 /// Returns the combined state of Jobs that are all needed.
 fn combined_state(states: impl Iterator<Item = JobState>) -> JobState {
     let states: Vec<_> = states.collect();
@@ -272,37 +285,30 @@ fn combined_state(states: impl Iterator<Item = JobState>) -> JobState {
 }
 
 /// Returns why a Job has failed, or why it is blocked. `None` if there is no problem.
-async fn explain(client: &Client, subject: &str, job: &Job) -> Result<Option<String>, Error> {
+async fn explain(client: &Client, job: &Job) -> Result<Option<String>, Error> {
     if outcome::state(job) == OfJob::Succeeded {
         return Ok(None);
     }
-    let pods = pods_of(client, job).await?;
-    if outcome::state(job) == OfJob::Failed {
-        let failure = outcome::failure_of(job, &pods);
-        let again = "; correct the spec, or delete the Job to try again";
-        return Ok(Some(format!("{subject}: {}: {}{again}", failure.reason, failure.message)));
-    }
-    let told = obstacle::read(client, job, &pods).await;
-    let hindrance = outcome::blocking_problem(&pods, told.as_deref());
-    Ok(hindrance.map(|hindrance| format!("{subject}: {hindrance}")))
+    let pods = objects::pods(client, job).await?;
+    let problem = match outcome::state(job) {
+        OfJob::Failed => Some(with_advice(&outcome::failure_of(job, &pods))),
+        _ => obstacle::explain(client, job, &pods).await,
+    };
+    Ok(problem.map(|problem| format!("{}: {problem}", job.name_any())))
+}
+
+fn with_advice(JobFailure { reason, message }: &JobFailure) -> String {
+    format!("{reason}: {message}; correct the spec, or delete the Job to try again")
 }
 
 /// Deletes the Jobs of an ensemble that already has its data. They can exist even if `spec.bootstrap` was removed.
 pub async fn clean_up(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
     for job in jobs_of(client, ensemble).await?.values() {
         if ensemble.ownership(&job.metadata, None) == Ownership::Ours {
-            delete(client, job).await?;
+            objects::delete(client, job, Background).await?;
         }
     }
     Ok(())
-}
-
-async fn delete(client: &Client, job: &Job) -> Result<(), Error> {
-    let api: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
-    let seen = Preconditions { uid: job.uid(), resource_version: None };
-    let name = job.name_any();
-    let deleted = api.delete(&name, &DeleteParams::background().preconditions(seen)).await;
-    deleted.map(drop).map_err(Error::kubernetes(format!("deleting Job {name}")))
 }
 
 enum ArchiveLookup {
@@ -335,10 +341,8 @@ async fn named_backup(
     ensemble: &Ensemble,
     bootstrap: &Bootstrap,
 ) -> Result<Option<ZkBackup>, Error> {
-    let reference = bootstrap.restore.as_ref().and_then(|restore| restore.backup_ref.as_ref());
-    let Some(reference) = reference else { return Ok(None) };
-    let backups: Api<ZkBackup> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    backups.get_opt(&reference.name).await.map_err(Error::kubernetes("reading the ZkBackup to restore"))
+    let Some(source) = &bootstrap.restore else { return Ok(None) };
+    objects::named_backup(client, &ensemble.names.namespace, source).await
 }
 
 async fn find(
@@ -413,27 +417,10 @@ async fn jobs_of(client: &Client, ensemble: &Ensemble) -> Result<BTreeMap<String
     Ok(found.items.into_iter().map(|job| (job.name_any(), job)).collect())
 }
 
-async fn pods_of(client: &Client, job: &Job) -> Result<Vec<Pod>, Error> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
-    let selector = format!("batch.kubernetes.io/job-name={}", job.name_any());
-    let found = pages::read(&api, &ListParams::default().labels(&selector))
-        .await
-        .map_err(Error::kubernetes("listing the pods of a Job"))?;
-    Ok(found.items)
-}
-
 /// Creates a Job. If a Job of this name exists, it is the wanted one, because the name contains everything that the Job
 /// depends on.
 async fn create(client: &Client, ensemble: &Ensemble, job: Job) -> Result<(), Error> {
-    let api: Api<Job> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    match api.create(&PostParams::default(), &job).await {
-        Err(kube::Error::Api(status)) if status.is_already_exists() => {
-            let found = api.get_metadata_opt(&job.name_any()).await;
-            let found = found.map_err(Error::kubernetes("reading a restore Job"))?;
-            found.map_or(Ok(()), |found| ensemble.must_own("Job", &found.metadata, None))
-        }
-        created => created.map(drop).map_err(Error::kubernetes("creating a restore Job")),
-    }
+    ensemble.must_own("Job", &objects::create(client, &job).await?.metadata, None)
 }
 
 /// Identifies the destination of a restore: the first member's pod and the size of its volume.

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use kube::api::{DeleteParams, ListParams, Preconditions, PropagationPolicy};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
-use zke_api::{StoredArchive, ZkBackup, ZkEnsemble};
+use zke_api::{Restore, StoredArchive, ZkBackup, ZkEnsemble};
 
 use crate::error::Error;
 use crate::job::CONTAINER;
@@ -19,10 +19,11 @@ pub async fn job(client: &Client, namespace: &str, name: &str) -> Result<Option<
     jobs.get_opt(name).await.map_err(Error::kubernetes("reading the Job"))
 }
 
-pub async fn pods(client: &Client, namespace: &str, job_uid: &str) -> Result<Vec<Pod>, Error> {
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let of_job = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job_uid}"));
-    Ok(pods.list(&of_job).await.map_err(Error::kubernetes("listing the Job's pods"))?.items)
+pub async fn pods(client: &Client, job: &Job) -> Result<Vec<Pod>, Error> {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
+    let selector = format!("batch.kubernetes.io/controller-uid={}", job.uid().unwrap_or_default());
+    let found = pages::read(&pods, &ListParams::default().labels(&selector)).await;
+    Ok(found.map_err(Error::kubernetes("listing the Job's pods"))?.items)
 }
 
 /// The pod of a member.
@@ -46,12 +47,26 @@ pub async fn ensemble(client: &Client, namespace: &str, name: &str) -> Result<Op
     Ok(found)
 }
 
-/// Creates a Job that may exist already. The next round checks whether the existing one is ours.
-pub async fn create(jobs: &Api<Job>, job: &Job, what: &'static str) -> Result<(), Error> {
-    match jobs.create(&post_params(), job).await {
-        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
-        created => created.map(drop).map_err(Error::kubernetes(what)),
-    }
+/// Returns the ZkBackup of `backupRef`, if it exists.
+pub async fn named_backup(
+    client: &Client,
+    namespace: &str,
+    source: &Restore,
+) -> Result<Option<ZkBackup>, Error> {
+    let Some(reference) = &source.backup_ref else { return Ok(None) };
+    let backups: Api<ZkBackup> = Api::namespaced(client.clone(), namespace);
+    backups.get_opt(&reference.name).await.map_err(Error::kubernetes("reading the ZkBackup to restore"))
+}
+
+/// Creates a Job, or returns the existing one of its name. That one may have another owner.
+pub async fn create(client: &Client, job: &Job) -> Result<Job, Error> {
+    let jobs: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
+    let name = job.name_any();
+    let stored = match jobs.create(&post_params(), job).await {
+        Err(kube::Error::Api(status)) if status.is_already_exists() => jobs.get(&name).await,
+        created => created,
+    };
+    stored.map_err(Error::kubernetes(format!("creating Job {name}")))
 }
 
 pub async fn delete(client: &Client, job: &Job, propagation: PropagationPolicy) -> Result<(), Error> {
@@ -63,7 +78,7 @@ pub async fn delete(client: &Client, job: &Job, propagation: PropagationPolicy) 
     };
     match jobs.delete(&job.name_any(), &params).await {
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-        deleted => deleted.map(drop).map_err(Error::kubernetes("deleting a Job")),
+        deleted => deleted.map(drop).map_err(Error::kubernetes(format!("deleting Job {}", job.name_any()))),
     }
 }
 

@@ -5,6 +5,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client, ResourceExt};
 
+use crate::job::outcome;
 use crate::kubernetes::warnings::{OF_CONTAINERS, OF_PODS, about, lacks_containers, newest};
 
 /// Returns the problem, if there is one. `pods` are those of the Job. Best effort: a status without this text is better
@@ -18,6 +19,11 @@ pub async fn read(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
     let pod = pods.iter().find(|pod| lacks_containers(pod))?;
     let why = newest(&about(&events, pod).await, OF_CONTAINERS, None)?;
     Some(format!("its pod cannot start yet: {why}"))
+}
+
+/// Returns what hinders an unfinished Job, according to its pods and to events.
+pub async fn explain(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
+    outcome::blocking_problem(pods, read(client, job, pods).await.as_deref())
 }
 
 /// Removes the name of the pod from a message. Each attempt has a pod of another name, which would make the same cause

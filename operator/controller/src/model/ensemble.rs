@@ -49,7 +49,7 @@ pub struct Ensemble {
     pub pod_ids: PodIds,
     pub move_leader: Option<MoveLeader>,
     pub close_connections: Option<CloseConnections>,
-    owner: OwnerReference,
+    pub owner: OwnerReference,
 }
 
 impl Ensemble {

@@ -1,7 +1,7 @@
 //! Checks, before any member stops, that the members can load the archive and that it fits their volumes.
 
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
 use kube::api::PropagationPolicy::Background;
@@ -9,11 +9,11 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::RestorePhase::{Failed, Pending};
 use zke_api::{CheckedArchive, NAME_LABEL, Quantity, StoredArchive, ZkRestore};
-use zke_plan::backup::JobState;
 
 use crate::error::Error;
+use crate::job::check::{self, Finding};
+use crate::job::objects;
 use crate::job::outcome::{self, IMAGE_TOO_OLD, Verified};
-use crate::job::{self, CONTAINER, objects};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::restores::object_name;
@@ -40,10 +40,8 @@ pub async fn check(
     }
     let backup = jobs::named_backup(client, restore).await?;
     let archive = jobs::archive(client, restore, backup.as_ref()).await?;
-    let image = members_image(client, ensemble).await?;
-    let mut pod =
-        job::archive::with_tree(job::archive::pod(ensemble, &archive, "verify", Vec::new()), ensemble);
-    pod.containers[0].image = Some(image.clone());
+    let image = check::image(client, ensemble).await?;
+    let pod = check::pod(ensemble, &archive, &image);
     // A result is valid only for one archive, image and amount of memory.
     let name = object_name(restore, "check", &json!(pod).to_string());
     let job = match objects::job(client, &ensemble.names.namespace, &name).await? {
@@ -73,47 +71,24 @@ pub async fn again(client: &Client, job: &Job) -> Result<Verdict, Error> {
 
 /// Returns the report of a Job that has succeeded. `None` if it was deleted with its pod.
 async fn report(client: &Client, job: &Job) -> Result<Option<Verified>, Stop> {
-    let pods = jobs::pods(client, job).await?;
-    let failure = match outcome::state(job) {
-        JobState::Succeeded => return Ok(outcome::verified(&pods)),
-        JobState::Failed => Some(outcome::failure_of(job, &pods)),
-        _ => outcome::lasting_failure(&pods),
-    };
-    Err(match failure {
-        Some(failure) => {
-            refusal(&failure.reason, &format!("the check of the archive has failed: {}", failure.message))
+    match check::read(client, job).await? {
+        Finding::Passed(report) => Ok(report.map(|report| *report)),
+        Finding::Failed(failure) | Finding::Interrupted(failure) => Err(refusal(
+            &failure.reason,
+            &format!("the check of the archive has failed: {}", failure.message),
+        )),
+        Finding::Pending(problem) => {
+            let message = jobs::describe(job, "checks the archive", problem);
+            Err(Verdict::new(Pending, "CheckingArchive", message).into())
         }
-        None => Verdict::new(
-            Pending,
-            "CheckingArchive",
-            jobs::describe(client, job, &pods, "checks the archive").await,
-        )
-        .into(),
-    })
-}
-
-/// Returns the image that the members run. While an update waits or has failed, this is not the image of the spec.
-async fn members_image(client: &Client, ensemble: &Ensemble) -> Result<String, Error> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let is_member = |pod: &Pod| {
-        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        ensemble.names.pod_ordinal(&pod.name_any()).is_some() && phase == Some("Running")
-    };
-    let pods = pages::list(&api, &labelled(ensemble), is_member)
-        .await
-        .map_err(Error::kubernetes("listing the pods"))?;
-    let containers = pods.into_iter().filter_map(|pod| pod.spec).flat_map(|spec| spec.containers);
-    let mut images =
-        containers.filter(|container| container.name == CONTAINER).filter_map(|server| server.image);
-    let wanted = ensemble.image();
-    Ok(images.find(|image| *image != wanted).unwrap_or(wanted))
+    }
 }
 
 async fn check_volumes(client: &Client, ensemble: &Ensemble, usable_bytes_min: u64) -> Result<(), Stop> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    let claims = pages::list(&api, &labelled(ensemble), |_| true)
-        .await
-        .map_err(Error::kubernetes("listing the claims"))?;
+    let labelled = ListParams::default().labels(&format!("{NAME_LABEL}={}", ensemble.names.name));
+    let claims =
+        pages::list(&api, &labelled, |_| true).await.map_err(Error::kubernetes("listing the claims"))?;
     let needed = usable_bytes_min.saturating_add(usable_bytes_min / FILE_SYSTEM_SHARE);
     for ordinal in 0..ensemble.spec.replicas.max(ensemble.status.replicas.unwrap_or(0)) {
         let name = ensemble.names.claim(ordinal);
@@ -131,10 +106,6 @@ async fn check_volumes(client: &Client, ensemble: &Ensemble, usable_bytes_min: u
         }
     }
     Ok(())
-}
-
-fn labelled(ensemble: &Ensemble) -> ListParams {
-    ListParams::default().labels(&format!("{NAME_LABEL}={}", ensemble.names.name))
 }
 
 fn refusal(reason: &str, problem: &str) -> Stop {

@@ -8,7 +8,7 @@ use zke_api::RestorePhase::{Failed, Pending, Running, Succeeded};
 use zke_api::{Destination, RestoredSubtree, StoredArchive, ZkRestore, ZkRestoreStatus, condition};
 use zke_plan::backup::JobState;
 
-use crate::job::{self, objects, outcome};
+use crate::job::{self, objects, obstacle, outcome};
 use crate::model::ensemble::Ensemble;
 use crate::model::names::ADMIN_PORT;
 use crate::model::restores::{object_name, token};
@@ -24,7 +24,7 @@ pub async fn advance(
     status: &mut ZkRestoreStatus,
 ) -> Result<Verdict, Stop> {
     let job = find_or_start(client, restore, path, ensemble).await?;
-    let pods = jobs::pods(client, &job).await?;
+    let pods = objects::pods(client, &job).await?;
     status.subtree = outcome::field(&pods, "subtree");
     Ok(match (&status.subtree, outcome::state(&job)) {
         (Some(result), _) => success(result, path),
@@ -41,7 +41,10 @@ pub async fn advance(
                 "the Job is repeated, because its report was deleted with its pod",
             )
         }
-        (None, _) => Verdict::new(Running, "Restoring", jobs::describe(client, &job, &pods, "runs").await),
+        (None, _) => {
+            let problem = obstacle::explain(client, &job, &pods).await;
+            Verdict::new(Running, "Restoring", jobs::describe(&job, "runs", problem))
+        }
     })
 }
 

@@ -2,34 +2,30 @@
 //!
 //! A schedule has at most one such Job. It is deleted after its result is in the status.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use kube::api::{ObjectMeta, PropagationPolicy};
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::api::PropagationPolicy;
+use kube::{Client, Resource, ResourceExt};
 use zke_api::condition::{self, VERIFIED, condition};
-use zke_api::{
-    SCHEDULE_LABEL, StoredArchive, Verification, ZkBackup, ZkBackupSchedule, ZkBackupScheduleStatus,
-};
-use zke_plan::backup::JobState;
+use zke_api::{SCHEDULE_LABEL, Verification, ZkBackup, ZkBackupSchedule, ZkBackupScheduleStatus};
 
 use crate::error::{Error, Kind};
-use crate::job::outcome::{self, IMAGE_TOO_OLD, JobFailure, Loaded, job_failure};
-use crate::job::{self, archive, destination, objects, obstacle};
-use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
+use crate::job::check::{self, Finding};
+use crate::job::outcome::{IMAGE_TOO_OLD, JobFailure, Loaded, job_failure};
+use crate::job::outline::{DEADLINE_S, Outline};
+use crate::job::{destination, objects};
 use crate::model::ensemble::Ensemble;
-use crate::model::metadata::inherit;
-use crate::model::names::ENSEMBLE_LABEL;
 
 /// Annotation on the Job: the name of the ZkBackup.
 const BACKUP_ANNOTATION: &str = "zkensemble.dev/verifies";
 /// Annotation on the Job: the time of the previous result. It differs from the status after its own result is recorded.
 const PREVIOUS_ANNOTATION: &str = "zkensemble.dev/previous-result";
 /// The time limit, which is also that of a restore.
-const TIME_MAX: SignedDuration = SignedDuration::from_hours(1);
+const TIME_MAX: SignedDuration = SignedDuration::from_secs(DEADLINE_S);
 /// The longest time until a failed verification is repeated.
 const AFTER_FAILURE: Duration = Duration::from_secs(3_600);
 /// The pause while the Job exists. No watch reports its end.
@@ -173,10 +169,8 @@ async fn step(
     else {
         return Ok(State::Idle(None));
     };
-    let image = objects::image_of_leader(client, &ensemble).await?.unwrap_or_else(|| ensemble.image());
-    let job = build(schedule, &ensemble, image, &backup, &archive);
-    objects::create(&Api::namespaced(client.clone(), &namespace), &job, "creating the Job of spec.verify")
-        .await?;
+    let pod = check::pod(&ensemble, &archive, &check::image(client, &ensemble).await?);
+    objects::create(client, &build(schedule, &ensemble, &backup, pod)).await?;
     Ok(State::Running { backup, problem: None })
 }
 
@@ -196,21 +190,16 @@ fn time_until_due(schedule: &ZkBackupSchedule, newest: &str, now: Timestamp) -> 
 
 /// Returns the state of the Job. `None` if its report was deleted with its pod.
 async fn observe(client: &Client, job: &Job, now: Timestamp) -> Result<Option<State>, Error> {
-    let pods =
-        objects::pods(client, &job.namespace().unwrap_or_default(), &job.uid().unwrap_or_default()).await?;
     let backup = job.annotations().get(BACKUP_ANNOTATION).cloned().unwrap_or_default();
-    let result = match (outcome::state(job), outcome::lasting_failure(&pods)) {
-        (JobState::Succeeded, _) => {
-            let Some(report) = outcome::verified(&pods) else { return Ok(None) };
+    let result = match check::read(client, job).await? {
+        Finding::Passed(None) => return Ok(None),
+        Finding::Passed(Some(report)) => {
             let message =
                 "its checksums are correct, but this version cannot load its tree: upgrade the ensemble";
             report.loaded.ok_or_else(|| job_failure(IMAGE_TOO_OLD, message))
         }
-        (JobState::Failed, _) => Err(outcome::failure_of(job, &pods)),
-        (_, Some(failure)) => Err(failure),
-        (_, None) => {
-            let problem =
-                outcome::blocking_problem(&pods, obstacle::read(client, job, &pods).await.as_deref());
+        Finding::Failed(failure) | Finding::Interrupted(failure) => Err(failure),
+        Finding::Pending(problem) => {
             if job.creation_timestamp().is_none_or(|created| now.duration_since(created.0) < TIME_MAX) {
                 return Ok(Some(State::Running { backup, problem }));
             }
@@ -221,36 +210,17 @@ async fn observe(client: &Client, job: &Job, now: Timestamp) -> Result<Option<St
     Ok(Some(State::Ended { backup, result }))
 }
 
-fn build(
-    schedule: &ZkBackupSchedule,
-    ensemble: &Ensemble,
-    image: String,
-    backup: &str,
-    archive: &StoredArchive,
-) -> Job {
-    let map = |pairs: &[(&str, &str)]| -> BTreeMap<_, _> {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    };
-    let labels = map(&[
-        ("app.kubernetes.io/name", "zkd-verify"),
-        (MANAGED_BY_LABEL, FIELD_MANAGER),
-        (ENSEMBLE_LABEL, &ensemble.names.name),
-        (SCHEDULE_LABEL, &schedule.name_any()),
-    ]);
-    let metadata = ObjectMeta {
-        name: Some(job_name(schedule)),
-        namespace: schedule.namespace(),
-        labels: Some(labels.clone()),
-        annotations: Some(map(&[(BACKUP_ANNOTATION, backup), (PREVIOUS_ANNOTATION, &previous(schedule))])),
-        owner_references: schedule.controller_owner_ref(&()).map(|owner| vec![owner]),
-        ..ObjectMeta::default()
-    };
-    let mut pod = archive::with_tree(archive::pod(ensemble, archive, "verify", Vec::new()), ensemble);
-    pod.containers[0].image = Some(image);
-    // At this deadline Kubernetes deletes the pod, which shows the cause of the delay. So it is after our own.
-    let active_deadline_seconds = Some(TIME_MAX.as_secs() + 60);
-    let spec = JobSpec { active_deadline_seconds, ..job::spec(Some(ensemble), labels, pod) };
-    Job { metadata: inherit(Some(ensemble), metadata), spec: Some(spec), status: None }
+fn build(schedule: &ZkBackupSchedule, ensemble: &Ensemble, backup: &str, pod: PodSpec) -> Job {
+    let annotations = [(BACKUP_ANNOTATION, backup.to_owned()), (PREVIOUS_ANNOTATION, previous(schedule))];
+    Outline {
+        label: Some((SCHEDULE_LABEL, &schedule.name_any())),
+        annotations: annotations.map(|(key, value)| (key.to_owned(), value)).into(),
+        owner: schedule.controller_owner_ref(&()),
+        // At this deadline Kubernetes deletes the pod, which shows the cause of the delay. So it is after our own.
+        deadline_s: TIME_MAX.as_secs() + 60,
+        ..Outline::new(job_name(schedule), "zkd-verify", &ensemble.names.namespace, &ensemble.names.name)
+    }
+    .build(Some(ensemble), pod)
 }
 
 fn job_name(schedule: &ZkBackupSchedule) -> String {

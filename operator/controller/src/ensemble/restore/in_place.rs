@@ -56,7 +56,7 @@ impl InPlace {
             let job = job.filter(|job| !is_outdated(job, seen.target.as_ref()) && !is_due_again(job));
             seen.job = Some(state(job.as_ref()));
             if let Some(job) = &job {
-                seen.job_message = explain(client, &job.name_any(), job).await?;
+                seen.job_message = explain(client, job).await?;
             }
         }
         Ok(seen)

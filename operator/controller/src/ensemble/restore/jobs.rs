@@ -1,26 +1,20 @@
 //! Builds the Jobs that check the data, and the one that sends it to the first member. Pure.
 
-use std::collections::BTreeMap;
-
-use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodSpec, Volume};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use zke_api::ServerClaim;
 use zke_plan::{EnsembleId, MemberId};
 
 use crate::ensemble::restore::{Data, Files};
+use crate::job::outline::Outline;
 use crate::job::{self, Mount, REPORT_PATH};
-use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL, pods};
+use crate::kubernetes::pods;
 use crate::model::ensemble::Ensemble;
-use crate::model::metadata::inherit;
-use crate::model::names::{ADMIN_PORT, ENSEMBLE_LABEL};
+use crate::model::names::ADMIN_PORT;
 use crate::pod::pod_template::{TLS_PATH, resources};
 
 /// The value of the label `app.kubernetes.io/name` on these Jobs.
 pub const NAME: &str = "zkd-restore";
-/// The time limit of a Job. Reading an archive takes seconds per gigabyte. The limit also ends a Job whose volume
-/// cannot be mounted.
-const DEADLINE_S: i64 = 3_600;
 /// The paths where the claims with a ZooKeeper server's `dataDir` and `dataLogDir` are mounted.
 const ZOOKEEPER_PATH: &str = "/zookeeper";
 const ZOOKEEPER_LOG_PATH: &str = "/zookeeper-log";
@@ -28,9 +22,13 @@ const ZOOKEEPER_LOG_PATH: &str = "/zookeeper-log";
 /// files.
 const BITNAMI_GROUP: i64 = 1_001;
 
-/// Builds the Job that reads all data without changing it.
-pub fn check(ensemble: &Ensemble, name: String, files: &Files) -> Job {
-    job(ensemble, name, pod(ensemble, "verify", files, Vec::new()))
+/// Builds the Job that reads all data without changing it. `image` is the result of [`job::check::image`].
+pub fn check(ensemble: &Ensemble, name: String, files: &Files, image: &str) -> Job {
+    let pod = match files {
+        Files::Archive(archive) => job::check::pod(ensemble, archive, image),
+        Files::ZooKeeper(_) => pod(ensemble, "verify", files, Vec::new()),
+    };
+    job(ensemble, name, pod)
 }
 
 /// Builds the Job that sends the data to the first member's process, which must have exactly this disk.
@@ -104,23 +102,8 @@ fn for_zookeeper(ensemble: &Ensemble, server: &ServerClaim, mut pod: PodSpec) ->
 }
 
 fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
-    let labels: BTreeMap<_, _> = [
-        ("app.kubernetes.io/name", NAME),
-        (MANAGED_BY_LABEL, FIELD_MANAGER),
-        (ENSEMBLE_LABEL, ensemble.names.name.as_str()),
-    ]
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .into();
-    let metadata =
-        inherit(Some(ensemble), ObjectMeta { labels: Some(labels.clone()), ..ensemble.metadata(name) });
-    Job {
-        metadata,
-        spec: Some(JobSpec {
-            active_deadline_seconds: Some(DEADLINE_S),
-            ..job::spec(Some(ensemble), labels, pod)
-        }),
-        ..Job::default()
-    }
+    let outline = Outline::new(name, NAME, &ensemble.names.namespace, &ensemble.names.name);
+    Outline { owner: Some(ensemble.owner.clone()), ..outline }.build(Some(ensemble), pod)
 }
 
 #[cfg(test)]
@@ -163,7 +146,7 @@ spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
         let files = on_claim("backups", "nightly/0a/b.zks", Some("ab".repeat(32)));
         let sha256 = format!("--sha256 {}", "ab".repeat(32));
         assert_eq!(
-            commands(&check(&ensemble, "shop-check".to_owned(), &files)),
+            commands(&check(&ensemble, "shop-check".to_owned(), &files, "zkd")),
             format!("zkd verify /backup/nightly/0a/b.zks {sha256} --report /dev/termination-log")
         );
         let data = Data { files, epoch_above: 7 };
@@ -183,7 +166,8 @@ spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
             let claim_name = "data-old-0".to_owned();
             ServerClaim { claim_name, log_claim_name: log.map(str::to_owned), accept_loss_after: None }
         };
-        let check = |server| commands(&check(&ensemble, "shop-check".to_owned(), &Files::ZooKeeper(server)));
+        let check =
+            |server| commands(&check(&ensemble, "shop-check".to_owned(), &Files::ZooKeeper(server), "zkd"));
         assert_eq!(check(server(None)), "zkd verify --from /zookeeper --report /dev/termination-log");
         let accept_loss_after = Some("0x500000010".to_owned());
         assert_eq!(

@@ -10,7 +10,6 @@ use zke_api::{
 };
 use zke_plan::JobState;
 
-use crate::ensemble::restore::pods_of;
 use crate::error::Error;
 use crate::job::objects;
 use crate::kubernetes::apply::post_params;
@@ -85,6 +84,6 @@ async fn has_started(client: &Client, namespace: &str, job: Option<&str>) -> Res
     let Some(name) = job else { return Ok(false) };
     // The Job of a backup that has just succeeded may be deleted already.
     let Some(job) = objects::job(client, namespace, name).await? else { return Ok(true) };
-    let pods = pods_of(client, &job).await?;
+    let pods = objects::pods(client, &job).await?;
     Ok(pods.into_iter().filter_map(|pod| pod.status?.phase).any(|phase| phase != "Pending"))
 }

@@ -62,7 +62,7 @@ fn the_archive_is_checked_again_after_the_user_of_the_pods_is_corrected() {
         let bootstrap = json!({"restore": {"backupRef": {"name": "first"}}});
         let source = Source::of(&serde_json::from_value(bootstrap).unwrap(), None);
         let files = on_claim("vault", "b.zks", None);
-        check_job(&ensemble, &source, &files, "")
+        check_job(&ensemble, &source, &files, &ensemble.image(), "")
     };
     assert_ne!(name(3, 1000), name(3, 4711));
     assert_eq!(name(3, 4711), name(5, 4711));
@@ -96,7 +96,12 @@ fn with_check_job(bootstrap: &serde_json::Value) -> (Ensemble, Job) {
     let ensemble = Ensemble::resolve(serde_json::from_value(object).unwrap());
     let source = Source::of(&serde_json::from_value(from_archive()).unwrap(), None);
     let files = on_claim("vault", "b.zks", None);
-    let job = jobs::check(&ensemble, check_job(&ensemble, &source, &files, ""), &files);
+    let job = jobs::check(
+        &ensemble,
+        check_job(&ensemble, &source, &files, &ensemble.image(), ""),
+        &files,
+        &ensemble.image(),
+    );
     (ensemble, job)
 }
 

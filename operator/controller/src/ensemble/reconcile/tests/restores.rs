@@ -276,3 +276,58 @@ async fn the_check_reads_a_bucket_with_the_image_that_the_members_run() {
         );
     }
 }
+
+const FIRST_CHECK: &str = "jobs/zk-check-archive-";
+
+/// Returns a new ensemble whose archive is being checked.
+async fn checking() -> Cluster {
+    let file = json!({"persistentVolumeClaim": {"claimName": "vault", "path": "b.zks"}});
+    let spec = json!({"bootstrap": {"restore": file}, "resources": {"limits": {"memory": "3Gi"}}});
+    Cluster::new().with_spec(spec).answering(blank).after(2).await
+}
+
+/// Completes the check of a new ensemble, with the report of 0.1, which loads no tree.
+fn passed(cluster: &Cluster) -> Cluster {
+    let complete = json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}});
+    with_attempt(cluster, &json!({"result": "Succeeded", "artifact": artifact()}))
+        .with(cluster.find(FIRST_CHECK).0, complete)
+}
+
+fn with_attempt(cluster: &Cluster, report: &Value) -> Cluster {
+    let container = json!({"name": "zkd", "state": {"terminated": {"message": report.to_string()}}});
+    cluster.with("pods/job", json!({"status": {"containerStatuses": [container]}}))
+}
+
+#[tokio::test]
+async fn a_new_ensemble_starts_only_after_a_check_with_the_memory_of_a_member() {
+    let checking = checking().await;
+    let container = &checking.find(FIRST_CHECK).1["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(container["env"][1], json!({"name": "ZKD_VERIFY_LOAD", "value": "true"}));
+    assert_eq!(container["resources"]["limits"]["memory"], "3Gi");
+
+    let refused = with_attempt(&checking, &json!({"result": "Failed", "reason": "WrongKey"})).after(3).await;
+    let conditions = refused.status()["conditions"].to_string();
+    assert!(conditions.contains("ArchiveRefused") && conditions.contains("WrongKey"), "{conditions}");
+    assert!(!refused.store.objects.contains_key("statefulsets/zk"));
+
+    let corrected = passed(&checking).after(3).await.with_spec(json!({"version": "9.8.7"})).after(3).await;
+    let container = &corrected.find(FIRST_CHECK).1["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(container["image"], "ghcr.io/zkensemble/zkd:9.8.7");
+}
+
+#[tokio::test]
+async fn the_check_of_an_earlier_operator_is_repeated_while_its_restore_continues() {
+    let filling = passed(&checking().await).after(8).await;
+    let (key, check) = filling.find(FIRST_CHECK);
+    let earlier = format!("{FIRST_CHECK}00000000");
+    let renamed = json!({"metadata": {"name": earlier.strip_prefix("jobs/")}});
+    let mut cluster = filling.without(key).with(&earlier, check.clone()).with(&earlier, renamed);
+    let mut writes = Vec::new();
+    for _ in 0..4 {
+        cluster = cluster.after(1).await;
+        writes.append(&mut cluster.store.writes);
+    }
+    writes.retain(|write| write.contains("jobs/") || write.contains("pods/"));
+    assert_eq!(writes, ["DELETE jobs/zk-check-archive", "POST jobs/zk-check-archive"]);
+    assert_eq!(cluster.find("jobs/zk-fill-"), filling.find("jobs/zk-fill-"));
+}
