@@ -16,7 +16,7 @@ use crate::job::objects;
 use crate::job::outcome::{self, IMAGE_TOO_OLD, Verified};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
-use crate::model::restores::object_name;
+use crate::model::restores::{object_name, version_without_restore_in_place};
 use crate::restore::jobs;
 use crate::restore::verdict::{Stop, Verdict};
 
@@ -31,8 +31,7 @@ pub async fn check(
     restore: &ZkRestore,
     ensemble: &Ensemble,
 ) -> Result<(CheckedArchive, Job), Stop> {
-    let mut versions = ensemble.status.members.iter().filter_map(|member| member.version.as_ref());
-    if let Some(version) = versions.find(|version| version.starts_with("0.1.")) {
+    if let Some(version) = version_without_restore_in_place(&ensemble.status) {
         return Err(refusal(
             IMAGE_TOO_OLD,
             &format!("members of version {version} cannot be restored in place: raise spec.version"),

@@ -277,6 +277,19 @@ async fn the_check_reads_a_bucket_with_the_image_that_the_members_run() {
     }
 }
 
+#[tokio::test]
+async fn one_member_of_release_0_1_prevents_a_restore_in_place() {
+    let mut running = running().await;
+    for (version, expected) in [
+        ("0.1.3", "Failed ImageTooOld"),
+        ("0.2.0", "Pending CheckingArchive"),
+        ("0.10.0", "Pending CheckingArchive"),
+    ] {
+        running.store.objects.get_mut(ENSEMBLE).unwrap()["status"]["members"][1]["version"] = json!(version);
+        assert_eq!(running.asked("1", json!({})).await.verdict().await, expected, "{version}");
+    }
+}
+
 const FIRST_CHECK: &str = "jobs/zk-check-archive-";
 
 /// Returns a new ensemble whose archive is being checked.
