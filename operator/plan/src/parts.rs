@@ -40,6 +40,8 @@ pub enum Part {
     Authority,
     /// The check that the claims in use belong to the ensemble.
     ClaimsInUse,
+    /// The check that a new ensemble neither ignores its retained claims nor uses foreign ones.
+    ExistingClaims,
 }
 
 /// Work that a failure can block.
@@ -68,8 +70,9 @@ impl Work {
     fn needs(self, stage: Stage) -> &'static [Part] {
         use Part::*;
         match (self, stage) {
-            // A new ensemble must not start with ports open that its spec closes, or without Secrets for its Jobs.
-            (Self::Round, Stage::New) => &[CallerCertificates, NetworkPolicy],
+            // A new ensemble must not start with ports open that its spec closes, without Secrets for its Jobs, or
+            // on the wrong claims.
+            (Self::Round, Stage::New) => &[CallerCertificates, ExistingClaims, NetworkPolicy],
             (Self::Round, Stage::Begun) => &[],
             // A new ensemble waits until clients can find it. An existing one must still wake up and be updated.
             (Self::Change, Stage::New) => {

@@ -8,7 +8,6 @@ use kube::ResourceExt;
 use kube::api::ObjectMeta;
 use zke_api::{ENSEMBLE_ID_ANNOTATION, FORMER_IDS_ANNOTATION, Quantity, REPLACE_ANNOTATION, Storage};
 
-use crate::error::Error;
 use crate::model::ensemble::Ensemble;
 use crate::model::names::INSTANCE_LABEL;
 use crate::text::digest;
@@ -181,23 +180,11 @@ pub fn has_outdated_claims(ensemble: &Ensemble, set: &StatefulSet) -> bool {
     template.is_some_and(|template| settings(template) != settings(&claim_template(ensemble)))
 }
 
-/// Fails if a new ensemble would start empty, because its retained claims have another prefix.
-pub fn check_prefix(ensemble: &Ensemble, labelled: &[PersistentVolumeClaim]) -> Result<(), Error> {
-    let names = &ensemble.names;
-    let with_data = labelled.iter().filter(|claim| claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION));
-    let prefixes: Vec<&str> = with_data
-        .filter_map(|claim| {
-            claim.metadata.name.as_ref()?.rsplit_once('-')?.0.strip_suffix(&names.name)?.strip_suffix('-')
-        })
-        .collect();
-    let has_data =
-        ensemble.has_begun() || ensemble.spec.bootstrap.is_some() || prefixes.contains(&&*names.claim_prefix);
-    match prefixes.first() {
-        Some(prefix) if !has_data => Err(Error::Spec(format!(
-            "nothing is started, because the retained claims of this name have another prefix: set storage.claimPrefix to {prefix}, or give the ZkEnsemble another name"
-        ))),
-        _ => Ok(()),
-    }
+/// Returns the prefix in the name of a claim, if the claim has data of an ensemble of this name.
+pub fn retained_prefix(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Option<String> {
+    let name =
+        claim.metadata.name.as_ref().filter(|_| claim.annotations().contains_key(ENSEMBLE_ID_ANNOTATION))?;
+    Some(name.rsplit_once('-')?.0.strip_suffix(&ensemble.names.name)?.strip_suffix('-')?.to_owned())
 }
 
 pub fn claim_settings(ensemble: &Ensemble) -> String {
@@ -305,20 +292,5 @@ mod tests {
         // A user keeps the volume of a lost claim, and sets its `claimRef` to the next claim.
         assert!(!is_empty("", "{volumeName: v}"));
         assert!(!is_empty("", "{selector: {matchLabels: {disk: old}}}"));
-    }
-
-    #[test]
-    fn a_new_ensemble_does_not_start_beside_its_claims_with_another_prefix() {
-        let claim = serde_json::json!({"metadata": {"name": "zke-a-b-0", "annotations": {ENSEMBLE_ID_ANNOTATION: "1"}}});
-        let claims = [serde_json::from_value(claim).unwrap()];
-        let check = |prefix: &str| {
-            let spec = serde_json::json!({"replicas": 1, "storage": {"size": "1Gi", "claimPrefix": prefix}});
-            check_prefix(
-                &Ensemble::resolve(zke_api::ZkEnsemble::new("a-b", serde_json::from_value(spec).unwrap())),
-                &claims,
-            )
-        };
-        assert!(check("zke").is_ok());
-        assert!(check("data").unwrap_err().chain().contains("set storage.claimPrefix to zke,"));
     }
 }

@@ -30,7 +30,7 @@ use zke_net::tls::ClientIdentity;
 use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
 use crate::ensemble::admin::Member;
-use crate::ensemble::claims::check_prefix;
+use crate::ensemble::claims::retained_prefix;
 pub use crate::ensemble::observe::backoff::Backoff;
 pub use crate::ensemble::observe::backups::Backups;
 use crate::ensemble::observe::placement::Placement;
@@ -55,6 +55,8 @@ pub struct Observation {
     pub claims: BTreeMap<u32, PersistentVolumeClaim>,
     /// Claims that do not belong to us but have the names of present or next members' claims. A StatefulSet uses them.
     pub taken: BTreeMap<u32, ObjectMeta>,
+    /// The name prefixes of all claims with data of an ensemble of this name.
+    pub retained_prefixes: Vec<String>,
     pub members: BTreeMap<u32, Member>,
     pub answers: BTreeMap<u32, StatusResponse>,
     /// The error of each member that did not answer.
@@ -124,6 +126,7 @@ impl Observation {
         }
         let budget = own_budget(ensemble, budget)?;
         let set_uid = stateful_set.as_ref().and_then(|set| set.metadata.uid.as_deref());
+        let retained_prefixes = listed.iter().filter_map(|claim| retained_prefix(ensemble, claim)).collect();
         let (claims, taken) = own_claims(&claims, listed.items, ensemble, stateful_set.as_ref()).await?;
         let mut pods = by_ordinal(pods.items, |pod| names.pod_ordinal(pod));
         // Pods without an owner count as ours: `kubectl delete statefulset --cascade=orphan` leaves them, and the next
@@ -152,6 +155,7 @@ impl Observation {
             unlabelled: BTreeMap::new(),
             claims,
             taken,
+            retained_prefixes,
             members,
             answers,
             silent,
@@ -279,7 +283,6 @@ async fn own_claims(
     const KIND: &str = "PersistentVolumeClaim";
     let names = &ensemble.names;
     let set_uid = set.and_then(|set| set.metadata.uid.as_deref());
-    check_prefix(ensemble, &listed)?;
     let mut claims = by_ordinal(listed, |claim| names.claim_ordinal(claim));
     claims.retain(|_, claim| ensemble.ownership(&claim.metadata, set_uid) == Ownership::Ours);
     let leaving = claims.values().find(|claim| claim.metadata.deletion_timestamp.is_some());
@@ -291,10 +294,8 @@ async fn own_claims(
     for ordinal in ordinals_without_claim(ensemble, set, &claims) {
         let found = api.get_metadata_opt(&names.claim(ordinal)).await;
         let Some(found) = found.map_err(Error::kubernetes("reading a claim"))? else { continue };
-        match ensemble.must_own(KIND, &found.metadata, set_uid) {
-            Err(error) if !ensemble.has_begun() => return Err(error),
-            Err(_) => drop(taken.insert(ordinal, found.metadata)),
-            Ok(()) => {}
+        if ensemble.ownership(&found.metadata, set_uid) != Ownership::Ours {
+            taken.insert(ordinal, found.metadata);
         }
     }
     Ok((claims, taken))

@@ -12,7 +12,7 @@ use crate::simulation::template::Template;
 use crate::simulation::world::World;
 use crate::simulation::{run_world, settle};
 
-const ALL: [Part; 16] = [
+const ALL: [Part; 17] = [
     PodTemplate,
     ClaimOwners,
     NetworkPolicy,
@@ -29,11 +29,12 @@ const ALL: [Part; 16] = [
     MaintenanceWindows,
     Authority,
     ClaimsInUse,
+    ExistingClaims,
 ];
 /// The parts without which a pod of a new template, or of an additional member, may not start.
 const FOR_PODS: [Part; 4] = [MemberCertificates, PodObjects, Access, ServerCertificate];
-/// The parts without which a new ensemble would be unprotected, or unreachable for Jobs or clients.
-const FOR_A_START: [Part; 3] = [NetworkPolicy, CallerCertificates, ClientObjects];
+/// The parts without which a new ensemble would be unprotected, on the wrong claims, or unreachable for Jobs or clients.
+const FOR_A_START: [Part; 4] = [NetworkPolicy, ExistingClaims, CallerCertificates, ClientObjects];
 /// Enough rounds to replace three members.
 const ROUNDS: u32 = 100;
 

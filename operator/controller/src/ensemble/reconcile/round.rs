@@ -19,6 +19,7 @@ use crate::ensemble::act::passive::{apply_for_clients, apply_passive};
 use crate::ensemble::act::storage::{self, patch_claim_owners};
 use crate::ensemble::act::{access, missing_pods, monitoring, network_policies, resize, set_renewal};
 use crate::ensemble::observe::Observation;
+use crate::ensemble::plan::existing_claims;
 use crate::ensemble::plan::template::{Revisions, WantedTemplate, effective_ensemble};
 use crate::ensemble::reconcile::requeue;
 use crate::ensemble::status::{self, StepOutcome};
@@ -79,6 +80,7 @@ impl Run<'_> {
         let (keys, stored) = secrets::ensure(client, ensemble, now).await?;
         outcomes.note(Part::CallerCertificates, stored)?;
         let (mut observation, just_silent) = self.observe(&keys).await?;
+        outcomes.note(Part::ExistingClaims, existing_claims::check(ensemble, &observation))?;
         let revisions = Revisions::list(client, ensemble, observation.stateful_set.as_ref()).await?;
         let access = access::follow(client, ensemble, &observation, now).await;
         let mut access = outcomes.note(access::part(&access), access)?.flatten();
