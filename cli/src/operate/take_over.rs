@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Error, Result, anyhow};
 use clap::Args;
 use serde_json::json;
-use zke_admin::follow::{FollowAnswer, FollowRequest, phase};
+use zke_admin::follow::{FollowAnswer, FollowRequest, Phase};
 use zke_wire::Zxid;
 
 use self::members::Members;
@@ -104,19 +104,19 @@ struct Move<'a, O> {
 
 impl<O: OldServers> Move<'_, O> {
     async fn run(&self, state: &FollowAnswer) -> Result<String> {
-        let outcome = match state.status.phase.as_str() {
+        let outcome = match state.status.phase {
             _ if self.asked.abort => return self.abort_on_request().await,
-            phase::TAKEN_OVER if self.asked.dry_run => return Ok("zkd has taken over already".to_owned()),
-            phase::TAKEN_OVER => Ok("zkd has taken over already".to_owned()),
-            phase::ABORTED | phase::TAKING_OVER if self.asked.dry_run => {
+            Phase::TakenOver if self.asked.dry_run => return Ok("zkd has taken over already".to_owned()),
+            Phase::TakenOver => Ok("zkd has taken over already".to_owned()),
+            Phase::Aborted | Phase::TakingOver if self.asked.dry_run => {
                 return Err(Exit::Conflict.because(
                     "an earlier take-over is unfinished: run this command without --dry-run, or with --abort",
                 ));
             }
-            phase::ABORTED => {
+            Phase::Aborted => {
                 Err(anyhow!("an earlier attempt has failed, and ZooKeeper was not reached since"))
             }
-            phase::TAKING_OVER => {
+            Phase::TakingOver => {
                 self.old.prepare().await?;
                 self.attempt().await
             }
@@ -254,7 +254,7 @@ impl<O: OldServers> Move<'_, O> {
             .await
             .context("the abort is committed, but not all old servers were started: start them yourself")?;
         let follows = |state: &FollowAnswer| {
-            let is_aborted = state.status.phase == phase::ABORTED;
+            let is_aborted = state.status.phase == Phase::Aborted;
             Ok(if is_aborted {
                 Continue("aborted: waiting until ZooKeeper is followed again".to_owned())
             } else {

@@ -1,5 +1,8 @@
 //! The JSON between `zke` and a member of an ensemble that follows Apache ZooKeeper.
 
+use std::fmt;
+
+use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
 /// The path for a [`FollowRequest`] on the HTTP port of a pod.
@@ -7,19 +10,24 @@ pub const HTTP_PATH: &str = "/zke-follow";
 /// Maximum size of a request: the largest transaction, in Base64.
 pub const REQUEST_BYTES_MAX: usize = 24 << 20;
 
-/// The values of [`FollowStatus::phase`] on which a take-over depends.
-pub mod phase {
-    pub const FOLLOWING: &str = "Following";
-    pub const TAKING_OVER: &str = "TakingOver";
-    pub const ABORTED: &str = "Aborted";
-    pub const TAKEN_OVER: &str = "TakenOver";
+/// The progress of a move. In JSON, it is the name of the variant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    Copying,
+    Following,
+    Disconnected,
+    TakingOver,
+    Aborted,
+    TakenOver,
+    /// A phase of another version, with its name.
+    #[serde(untagged)]
+    Unknown(String),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct FollowStatus {
-    /// `Copying`, `Following`, `Disconnected`, `TakingOver`, `Aborted` or `TakenOver`.
-    pub phase: String,
+    pub phase: Phase,
     /// `None` while no transactions arrive.
     pub lag_ms: Option<u64>,
     pub equal_transactions: u64,
@@ -90,6 +98,25 @@ pub struct Tail {
 impl FollowStatus {
     /// Whether ZooKeeper still owns the data.
     pub fn is_active(&self) -> bool {
-        self.phase != phase::TAKEN_OVER
+        self.phase != Phase::TakenOver
+    }
+}
+
+impl Default for Phase {
+    fn default() -> Self {
+        Self::Unknown(String::new())
+    }
+}
+
+impl From<&str> for Phase {
+    fn from(name: &str) -> Self {
+        Self::deserialize(StrDeserializer::<Error>::new(name))
+            .expect("each text is a known or an unknown phase")
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(formatter)
     }
 }

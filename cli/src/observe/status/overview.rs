@@ -165,7 +165,7 @@ impl Overview {
         if let Some(follow) = &self.follow {
             let lag = follow.lag_ms.map(|ms| format!(", lag {ms} ms")).unwrap_or_default();
             let style = if follow.first_difference.is_some() { BAD } else { PLAIN };
-            lines.push((PLAIN, "Move", Some(follow.phase.clone() + &lag)));
+            lines.push((PLAIN, "Move", Some(follow.phase.to_string() + &lag)));
             lines.push((BAD, "", follow.problem.clone()));
             lines.push((style, "Proof", follow.is_active().then(|| follow.proof.clone())));
             lines.extend(follow.warnings.iter().map(|warning| (DOUBTFUL, "Warning", Some(warning.clone()))));

@@ -19,7 +19,7 @@ pub(crate) fn status(follow: &Follow, paths: Paths) -> FollowStatus {
     };
     let (proof, difference) = (&follow.proof, follow.proof.difference.as_ref());
     FollowStatus {
-        phase: follow.phase().to_owned(),
+        phase: follow.phase().into(),
         lag_ms: follow.lag_ms(),
         equal_transactions: proof.equal,
         proof: proof.to_string() + &difference.map(|(_, finding)| place(finding)).unwrap_or_default(),

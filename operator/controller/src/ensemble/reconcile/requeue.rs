@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use zke_admin::follow::phase::TAKEN_OVER;
+use zke_admin::follow::Phase;
 use zke_api::ZkEnsembleStatus;
 use zke_plan::{Decision, OperationKind, Reason};
 
@@ -81,7 +81,12 @@ pub fn after(
         Decision::Wait(reason) if reason.needs_help() => sooner(STUCK),
         // If a node is down for a day, a check every two seconds is not necessary.
         Decision::Wait(_) | Decision::Act(_) => (unchanged / 10).clamp(IN_OPERATION, IDLE),
-        Decision::Done if status.follow.as_ref().is_some_and(|follow| follow.phase != TAKEN_OVER) => {
+        Decision::Done
+            if status
+                .follow
+                .as_ref()
+                .is_some_and(|follow| Phase::from(&*follow.phase) != Phase::TakenOver) =>
+        {
             WHILE_FOLLOWING
         }
         Decision::Done => sooner(IDLE),

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use zke_admin::follow::phase;
+use zke_admin::follow::Phase;
 use zke_api::condition::{AVAILABLE, READY};
 use zke_api::{FollowStatus, ZkEnsembleStatus};
 
@@ -24,10 +24,10 @@ pub fn next(before: Option<FollowStatus>, report: &str, now: Timestamp) -> Optio
 /// Corrects the conditions that would claim that clients are served. They stay true, because the spec is fully applied.
 pub fn describe(status: &mut ZkEnsembleStatus) {
     let Some(follow) = &status.follow else { return };
-    let (reason, message) = match (follow.phase.as_str(), &follow.problem) {
-        (phase::TAKEN_OVER, None) => return,
-        (phase::TAKEN_OVER, Some(problem)) => ("ZooKeeperReturned", problem.as_str()),
-        (phase::TAKING_OVER, Some(problem)) => ("TakingOver", problem.as_str()),
+    let (reason, message) = match (Phase::from(&*follow.phase), &follow.problem) {
+        (Phase::TakenOver, None) => return,
+        (Phase::TakenOver, Some(problem)) => ("ZooKeeperReturned", problem.as_str()),
+        (Phase::TakingOver, Some(problem)) => ("TakingOver", problem.as_str()),
         _ if follow.first_difference.is_some() => ("CopyDiffers", follow.proof.as_str()),
         (_, Some(problem)) => ("ZooKeeperUnreachable", problem.as_str()),
         (_, None) => ("Following", "the ensemble follows ZooKeeper, and accepts clients after zke take-over"),
@@ -46,22 +46,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_phase_keeps_its_name_even_if_it_is_unknown() {
+        for name in ["Copying", "Following", "Disconnected", "TakingOver", "Aborted", "TakenOver", "Later"] {
+            let report: zke_admin::follow::FollowStatus =
+                serde_json::from_value(serde_json::json!({"phase": name})).unwrap();
+            assert_eq!(matches!(report.phase, Phase::Unknown(_)), name == "Later");
+            assert_eq!(report.is_active(), name != "TakenOver");
+            assert_eq!((&report.phase, &*report.phase.to_string()), (&Phase::from(name), name));
+            let status = next(None, &serde_json::to_string(&report).unwrap(), Timestamp::UNIX_EPOCH);
+            assert_eq!(status.unwrap().phase, name);
+        }
+    }
+
+    #[test]
     fn new_figures_wait_for_the_interval_but_a_new_phase_does_not() {
-        let after = |before, phase: &str, equal_transactions, second| {
-            let report = zke_admin::follow::FollowStatus {
-                phase: phase.to_owned(),
-                equal_transactions,
-                ..Default::default()
-            };
+        let after = |before, phase, equal_transactions, second| {
+            let report = zke_admin::follow::FollowStatus { phase, equal_transactions, ..Default::default() };
             next(before, &serde_json::to_string(&report).unwrap(), Timestamp::from_second(second).unwrap())
         };
-        let first = after(None, phase::FOLLOWING, 1, 0);
+        let first = after(None, Phase::Following, 1, 0);
         let changes = |(phase, equal, second)| after(first.clone(), phase, equal, second) != first;
         let later = [
-            (phase::FOLLOWING, 2, 29),
-            (phase::FOLLOWING, 1, 99),
-            (phase::FOLLOWING, 2, 30),
-            (phase::TAKEN_OVER, 1, 1),
+            (Phase::Following, 2, 29),
+            (Phase::Following, 1, 99),
+            (Phase::Following, 2, 30),
+            (Phase::TakenOver, 1, 1),
         ];
         assert_eq!(later.map(changes), [false, false, true, true]);
         assert_eq!(next(first, "", Timestamp::UNIX_EPOCH), None);
