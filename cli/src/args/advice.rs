@@ -8,7 +8,7 @@ use clap::{Command, CommandFactory as _};
 use super::CommandLine;
 
 /// The files that are not named after their commands. Files without a command may name only global options.
-const COMMANDS_OF_FILE: [(&str, &[&str]); 15] = [
+const COMMANDS_OF_FILE: [(&str, &[&str]); 16] = [
     ("bucket", &["backups"]),
     ("in_place", &["restore"]),
     ("leader", &["move-leader"]),
@@ -19,6 +19,7 @@ const COMMANDS_OF_FILE: [(&str, &[&str]); 15] = [
     ("source", &["ls"]),
     ("spec", &["restore"]),
     ("stateful_set", &["take-over"]),
+    ("steps", &["take-over"]),
     ("subtree", &["restore"]),
     ("take_over", &["take-over"]),
     ("transfer", &["export", "import", "cp"]),

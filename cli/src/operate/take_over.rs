@@ -2,7 +2,7 @@
 //!
 //! The two ensembles never both accept writes. The new one serves only after all old servers were seen stopped, and the
 //! old servers are started only after an abort is committed. This command keeps no state, so it can be repeated after an
-//! interruption at any point.
+//! interruption at any point. [`steps`] chooses each step, and this module takes it.
 
 pub mod compare;
 mod hazards;
@@ -11,33 +11,29 @@ mod readers;
 mod service;
 mod shell;
 mod stateful_set;
+mod steps;
 mod tails;
+#[cfg(test)]
+mod tests;
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Error, Result, anyhow};
+use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use zke_admin::follow::{FollowAnswer, FollowRequest, Phase};
+use zke_admin::follow::{FollowAnswer, FollowRequest};
 use zke_wire::Zxid;
 
 use self::members::Members;
 use self::shell::{Commands, Shell};
 use self::stateful_set::{OldSet, SetOptions};
-use self::tails::{Newest, Voters};
-use super::done;
+use self::steps::{Goal, Seen, Step};
+use super::{PollResult, done};
 use crate::common_args::EnsembleName;
-use crate::exit::{Exit, sentence};
-use crate::output::{self, Format, counted};
+use crate::exit::Exit;
+use crate::output::{self, Format};
 use crate::reach::Target;
-
-/// The transactions that have not arrived lengthen the pause, so a take-over waits for a lag below this.
-const LAG_MS_MAX: u64 = 5_000;
-/// A log can look damaged for a moment while its server appends to it.
-const REHEARSALS_MAX: u32 = 3;
-/// The size of the transactions in one request and log entry, in Base64.
-const APPEND_BYTES: usize = 512 << 10;
 
 #[derive(Args)]
 pub struct TakeOver {
@@ -74,6 +70,20 @@ trait OldServers {
     async fn hand_over(&self) -> Result<String>;
 }
 
+/// The ensemble that follows the old servers.
+trait NewMembers {
+    /// Repeats the request until `judge` accepts the answer.
+    async fn ask_until(
+        &self,
+        request: &FollowRequest,
+        judge: impl Fn(&FollowAnswer) -> PollResult<()>,
+    ) -> Result<FollowAnswer>;
+
+    async fn ask(&self, request: &FollowRequest) -> Result<FollowAnswer> {
+        self.ask_until(request, |_| Ok(Break(()))).await
+    }
+}
+
 pub async fn run(target: &Target<'_>, asked: &TakeOver, format: Format) -> Result<()> {
     let members = Members::of(target, asked.timeout)?;
     let state = members.ask(&FollowRequest::Status).await?;
@@ -81,196 +91,89 @@ pub async fn run(target: &Target<'_>, asked: &TakeOver, format: Format) -> Resul
         return Err(Exit::Conflict
             .because("this member does not know the old servers: give it the same settings as the others"));
     }
+    let goal = match asked {
+        TakeOver { abort: true, .. } => Goal::Abort,
+        TakeOver { dry_run: true, .. } => Goal::Rehearse,
+        _ => Goal::TakeOver,
+    };
+    let command = Move { goal, accepts_warnings: asked.accept_warnings, note: output::note };
     let message = match OldSet::find(target, &asked.set, &state.servers, asked.timeout).await? {
         Some(set) => {
-            let outcome = Move { asked, members, old: &set }.run(&state).await;
+            let outcome = command.run(&members, &set, &state).await;
             set.clean_up().await;
             outcome?
         }
         None => {
-            Move { asked, members, old: &Shell::of(&asked.commands, &state.servers, asked.timeout)? }
-                .run(&state)
-                .await?
+            command.run(&members, &Shell::of(&asked.commands, &state.servers, asked.timeout)?, &state).await?
         }
     };
-    done(format, json!({"takenOver": !state.status.is_active() || !asked.dry_run && !asked.abort}), &message)
+    done(format, json!({"takenOver": !state.status.is_active() || goal == Goal::TakeOver}), &message)
 }
 
-struct Move<'a, O> {
-    asked: &'a TakeOver,
-    members: Members<'a>,
-    old: &'a O,
+struct Move {
+    goal: Goal,
+    accepts_warnings: bool,
+    /// Shows the progress to the user.
+    note: fn(&str),
 }
 
-impl<O: OldServers> Move<'_, O> {
-    async fn run(&self, state: &FollowAnswer) -> Result<String> {
-        let outcome = match state.status.phase {
-            _ if self.asked.abort => return self.abort_on_request().await,
-            Phase::TakenOver if self.asked.dry_run => return Ok("zkd has taken over already".to_owned()),
-            Phase::TakenOver => Ok("zkd has taken over already".to_owned()),
-            Phase::Aborted | Phase::TakingOver if self.asked.dry_run => {
-                return Err(Exit::Conflict.because(
-                    "an earlier take-over is unfinished: run this command without --dry-run, or with --abort",
-                ));
+impl Move {
+    /// Takes steps until the command has its final message.
+    async fn run(
+        &self,
+        new: &impl NewMembers,
+        old: &impl OldServers,
+        state: &FollowAnswer,
+    ) -> Result<String> {
+        let mut next = steps::first(self.goal, self.accepts_warnings, &state.status.phase)?;
+        let mut stop_began = Instant::now();
+        loop {
+            let step = match next {
+                Continue(step) => step,
+                Break(message) => return Ok(message),
+            };
+            if let Some(text) = step.announcement() {
+                (self.note)(&text);
             }
-            Phase::Aborted => {
-                Err(anyhow!("an earlier attempt has failed, and ZooKeeper was not reached since"))
+            if matches!(step, Step::Stop { .. }) {
+                stop_began = Instant::now();
             }
-            Phase::TakingOver => {
-                self.old.prepare().await?;
-                self.attempt().await
-            }
-            _ => {
-                let plan = self.check().await.context("nothing was stopped")?;
-                if self.asked.dry_run {
-                    return Ok(format!("{plan}. A take-over is possible; nothing was stopped"));
-                }
-                output::note(&plan);
-                self.attempt().await
-            }
-        };
-        let message = match outcome {
-            Ok(message) => message,
-            Err(error) => self.settle(error).await?,
-        };
-        let advice = self
-            .old
-            .hand_over()
-            .await
-            .context("zkd has taken over, but clients may not find it: run this command again")?;
-        Ok(format!("{message}. {advice}"))
-    }
-
-    /// Checks all that can be checked while ZooKeeper serves, and describes the result.
-    async fn check(&self) -> Result<String> {
-        let state = self.wait_until_current().await?;
-        Voters::of(&state.configuration).expect_listed(state.servers.len())?;
-        if !state.status.warnings.is_empty() && !self.asked.accept_warnings {
-            return Err(Exit::Conflict.because(format!(
-                "{}. Correct this, or add --accept-warnings",
-                state.status.warnings.join("; ")
-            )));
+            let outcome =
+                take(&step, new, old).await.map(|seen| Seen { pause: stop_began.elapsed(), ..seen });
+            next = steps::next(self.goal, step, outcome)?;
         }
-        self.old.prepare().await?;
-        let mut rehearsals = 1;
-        while let Err(error) = self.newest_tail(&self.wait_until_current().await?).await {
-            if rehearsals == REHEARSALS_MAX {
-                return Err(error);
-            }
-            rehearsals += 1;
-        }
-        let servers = counted(state.servers.len(), "old server");
-        Ok(format!("{servers} will be stopped, and their logs are readable. Proof: {}", state.status.proof))
-    }
-
-    async fn wait_until_current(&self) -> Result<FollowAnswer> {
-        let judge = |state: &FollowAnswer| match (&state.obstacle, &state.status) {
-            (_, status) if status.first_difference.is_some() => {
-                Err(Exit::Conflict.because(compare::advice(status)))
-            }
-            // A copy can also replace a ZooKeeper that is down.
-            (None, _) if state.running.is_empty() => Ok(Break(())),
-            (None, status) if status.lag_ms.is_some_and(|lag_ms| lag_ms <= LAG_MS_MAX) => Ok(Break(())),
-            (obstacle, status) => {
-                let lag = || {
-                    format!("the lag is above {LAG_MS_MAX} ms: wait for fewer writes, and check the clocks")
-                };
-                Ok(Continue(format!(
-                    "waiting: {}",
-                    status.problem.clone().or(obstacle.clone()).unwrap_or_else(lag)
-                )))
-            }
-        };
-        self.members.ask_until(&FollowRequest::Probe, judge).await
-    }
-
-    async fn attempt(&self) -> Result<String> {
-        let attempt = self.members.ask(&FollowRequest::Prepare).await?.attempt;
-        output::note("stopping the old servers. If this command is interrupted, run it again");
-        let begun = Instant::now();
-        self.old.stop().await.context("cannot stop the old servers")?;
-        let has_stopped = |state: &FollowAnswer| {
-            Ok(state
-                .running
-                .first()
-                .map_or(Break(()), |server| Continue(format!("{server} still accepts connections"))))
-        };
-        let stopped = self.members.ask_until(&FollowRequest::Probe, has_stopped).await?;
-        let Newest { server, transactions, zxid, epoch } = self.newest_tail(&stopped).await?;
-        output::note(&format!(
-            "adding {} from the log of server {server}",
-            counted(transactions.len(), "transaction")
-        ));
-        let mut bytes = 0;
-        let fits = |before: &String, next: &String| {
-            bytes =
-                Some(bytes + before.len()).filter(|bytes| bytes + next.len() <= APPEND_BYTES).unwrap_or(0);
-            bytes > 0
-        };
-        for batch in transactions.chunk_by(fits) {
-            self.members.ask(&FollowRequest::Append { attempt, transactions: batch.to_vec() }).await?;
-        }
-        self.members.ask(&FollowRequest::TakeOver { attempt, zxid, epoch }).await?;
-        Ok(format!(
-            "zkd has taken over at zxid {}, {:.1} s after the stop began",
-            Zxid(zxid),
-            begun.elapsed().as_secs_f64()
-        ))
-    }
-
-    async fn newest_tail(&self, state: &FollowAnswer) -> Result<Newest> {
-        Voters::of(&state.configuration).newest(self.old.tails(Zxid(state.zxid)).await, state.zxid)
-    }
-
-    /// Ends a failed attempt with an ensemble that serves. Succeeds if the take-over was committed after all.
-    async fn settle(&self, failure: Error) -> Result<String> {
-        let failure = sentence(&failure);
-        match self.abort().await.with_context(|| format!("the take-over has failed ({failure})"))? {
-            Owner::Zkd => Ok("zkd has taken over".to_owned()),
-            Owner::ZooKeeper => {
-                Err(anyhow!("the take-over was aborted, and the old servers were started again: {failure}"))
-            }
-        }
-    }
-
-    async fn abort_on_request(&self) -> Result<String> {
-        match self.abort().await? {
-            Owner::Zkd => Err(Exit::Conflict
-                .because("zkd has taken over already, so nothing was started: to go back, use zkd export")),
-            Owner::ZooKeeper => {
-                Ok("the take-over is aborted, and the old servers were started again".to_owned())
-            }
-        }
-    }
-
-    async fn abort(&self) -> Result<Owner> {
-        let state = self.members.ask(&FollowRequest::Abort).await;
-        let state = state.context("the outcome is unknown. Do not start the old servers; run this command again when zkd has a leader")?;
-        if !state.status.is_active() {
-            return Ok(Owner::Zkd);
-        }
-        self.old
-            .start()
-            .await
-            .context("the abort is committed, but not all old servers were started: start them yourself")?;
-        let follows = |state: &FollowAnswer| {
-            let is_aborted = state.status.phase == Phase::Aborted;
-            Ok(if is_aborted {
-                Continue("aborted: waiting until ZooKeeper is followed again".to_owned())
-            } else {
-                Break(())
-            })
-        };
-        self.members
-            .ask_until(&FollowRequest::Status, follows)
-            .await
-            .context("the old servers were started again")?;
-        Ok(Owner::ZooKeeper)
     }
 }
 
-/// The ensemble that may accept writes.
-enum Owner {
-    ZooKeeper,
-    Zkd,
+async fn take(step: &Step, new: &impl NewMembers, old: &impl OldServers) -> Result<Seen> {
+    let mut seen = Seen::default();
+    match *step {
+        Step::Check { .. } => seen.state = new.ask_until(&FollowRequest::Probe, steps::is_current).await?,
+        Step::Prepare | Step::Resume => old.prepare().await?,
+        Step::Rehearse { .. } => {
+            seen.state = new.ask_until(&FollowRequest::Probe, steps::is_current).await?;
+            seen.logs = old.tails(Zxid(seen.state.zxid)).await;
+        }
+        Step::Begin { .. } => seen.state = new.ask(&FollowRequest::Prepare).await?,
+        Step::Stop { .. } => old.stop().await?,
+        Step::ReadLogs { .. } => {
+            seen.state = new.ask_until(&FollowRequest::Probe, steps::has_stopped).await?;
+            seen.logs = old.tails(Zxid(seen.state.zxid)).await;
+        }
+        Step::Append { attempt, ref log } => {
+            for batch in steps::batches(&log.transactions) {
+                new.ask(&FollowRequest::Append { attempt, transactions: batch.to_vec() }).await?;
+            }
+        }
+        Step::Commit { attempt, zxid, epoch } => {
+            seen.state = new.ask(&FollowRequest::TakeOver { attempt, zxid, epoch }).await?
+        }
+        Step::HandOver { .. } => seen.advice = old.hand_over().await?,
+        Step::Abort { .. } => seen.state = new.ask(&FollowRequest::Abort).await?,
+        Step::Start { .. } => old.start().await?,
+        Step::AwaitFollowing { .. } => {
+            seen.state = new.ask_until(&FollowRequest::Status, steps::follows_again).await?
+        }
+    }
+    Ok(seen)
 }

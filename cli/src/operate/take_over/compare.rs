@@ -8,6 +8,7 @@ use clap::Args;
 use serde_json::to_value;
 use zke_admin::follow::{FollowAnswer, FollowRequest, FollowStatus};
 
+use super::NewMembers as _;
 use super::members::Members;
 use crate::common_args::EnsembleName;
 use crate::exit::Exit;

@@ -1,13 +1,13 @@
 //! Sends a request to any member of the following ensemble, and repeats it while none can answer.
 
 use std::cell::Cell;
-use std::ops::ControlFlow::Break;
 use std::time::Duration;
 
 use anyhow::Result;
 use indicatif::ProgressBar;
 use zke_admin::follow::{FollowAnswer, FollowRequest};
 
+use super::NewMembers;
 use crate::exit::Exit;
 use crate::operate::{PollResult, until};
 use crate::reach::Target;
@@ -30,13 +30,10 @@ impl<'a> Members<'a> {
             Some(_) => Ok(Self { members, failures: Cell::new(0), timeout }),
         }
     }
+}
 
-    pub async fn ask(&self, request: &FollowRequest) -> Result<FollowAnswer> {
-        self.ask_until(request, |_| Ok(Break(()))).await
-    }
-
-    /// Repeats the request until `judge` accepts the answer.
-    pub async fn ask_until(
+impl NewMembers for Members<'_> {
+    async fn ask_until(
         &self,
         request: &FollowRequest,
         judge: impl Fn(&FollowAnswer) -> PollResult<()>,
