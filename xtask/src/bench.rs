@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use rustix::process::geteuid;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use zke_bench_results::{Measurement, Memory};
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::program::Program;
@@ -28,7 +28,7 @@ use crate::servers::{self, Product, Programs, Settings};
 
 use machine::Machine;
 use plan::{Part, Plan, Turn};
-use report::{Figure, Measurement, Record, Report};
+use report::{Figure, Record, Report};
 use shape::{Op, Shape};
 
 mod fairness;
@@ -40,7 +40,7 @@ mod pod;
 mod profile;
 mod report;
 mod shape;
-mod table;
+pub mod table;
 pub mod training;
 mod warm_up;
 
@@ -57,7 +57,7 @@ const LOAD_LIMIT: Duration = Duration::from_secs(240);
 const FILL_LIMIT: Duration = Duration::from_secs(900);
 
 /// Settings with which each write is flushed before it is acknowledged, which is the default of both servers.
-const SETTINGS: Settings = Settings { zoo_cfg: "tickTime=2000\nforceSync=yes\n", properties: &[] };
+pub const SETTINGS: Settings = Settings { zoo_cfg: "tickTime=2000\nforceSync=yes\n", properties: &[] };
 
 #[derive(Args, Debug, Default)]
 pub struct Options {
@@ -117,11 +117,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         return pod::measure(&setup, options, &plan, progress);
     }
     ensure!(!options.pod || geteuid().is_root(), "--pod creates namespaces and cgroups: run it as root");
-    install_missing(&plan, progress)?;
-    let zookeeper = match plan.products.contains(&Product::ZooKeeper) {
-        true => Some(zookeeper::fetch(progress)?),
-        false => None,
-    };
+    let zookeeper = install(&plan.products, progress)?;
     let binaries = match &options.binaries {
         Some(folder) => folder.clone(),
         None if options.pgo || options.minimal => build_packages(checkout, &[GENERATORS], progress)?,
@@ -197,7 +193,7 @@ fn workloads(
             run_load(binaries, servers, shape, Duration::ZERO, measure)
         })?;
     report.warm_ups.push(warm_up);
-    report.figures.push(turn.figure(Figure::MemoryMib, last.server_rss_mib));
+    report.figures.push(turn.figure(Figure::MemoryMib, last.memory.now_mib));
     for shape in &plan.shapes {
         step.detail(shape.to_string());
         let measured = run_load(binaries, servers, shape, plan.ramp, plan.measure)?;
@@ -230,12 +226,8 @@ fn large_tree(
 
 /// Creates the large tree. Returns the memory of all servers after that, in MiB.
 fn fill(binaries: &Path, servers: &[Server], plan: &Plan) -> Result<f64> {
-    #[derive(Deserialize)]
-    struct Filled {
-        server_rss_mib: f64,
-    }
-    let filled = run_generator::<Filled>(binaries, servers, plan.tree_arguments("fill"), FILL_LIMIT);
-    Ok(filled.context("create a large tree")?.server_rss_mib)
+    let filled = run_generator::<Memory>(binaries, servers, plan.tree_arguments("fill"), FILL_LIMIT);
+    Ok(filled.context("create a large tree")?.now_mib)
 }
 
 fn run_load(
@@ -285,7 +277,10 @@ fn build_packages(checkout: &Checkout, packages: &[&str], progress: &Progress) -
     Ok(checkout.cargo_target().join("release"))
 }
 
-fn install_missing(plan: &Plan, progress: &Progress) -> Result<()> {
-    let zookeeper: &[_] = if plan.products.contains(&Product::ZooKeeper) { &zookeeper::NEEDS } else { &[] };
-    packages::install_programs(&[&[("setpriv", "util-linux")], zookeeper].concat(), progress)
+/// Installs what these servers need. Returns the folder with ZooKeeper's jars, if it is one of them.
+pub fn install(products: &[Product], progress: &Progress) -> Result<Option<PathBuf>> {
+    let has_zookeeper = products.contains(&Product::ZooKeeper);
+    let needs: &[_] = if has_zookeeper { &zookeeper::NEEDS } else { &[] };
+    packages::install_programs(&[&[("setpriv", "util-linux")], needs].concat(), progress)?;
+    has_zookeeper.then(|| zookeeper::fetch(progress)).transpose()
 }

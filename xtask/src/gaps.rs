@@ -14,17 +14,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::progress::Progress;
 use zke_kit::server::Server;
-use zke_kit::zookeeper;
-use zke_kit::{build, packages};
 
-use crate::bench;
 use crate::bench::machine::Machine;
+use crate::bench::{self, SETTINGS};
 use crate::folder::Folder;
-use crate::servers::{self, Product, Programs, Settings};
+use crate::servers::{self, Product, Programs};
 
 use report::{Report, Run};
 use writers::Writers;
@@ -34,8 +33,6 @@ mod report;
 pub mod writers;
 
 const MEMBERS: u8 = 3;
-/// Settings with which each write is flushed before it is acknowledged, which is the default of both servers.
-const SETTINGS: Settings = Settings { zoo_cfg: "tickTime=2000\nforceSync=yes\n", properties: &[] };
 /// The default number of runs, which is enough for reliable medians.
 const USUAL_RUNS: u32 = 20;
 const TEST_RUNS: u32 = 5;
@@ -140,13 +137,7 @@ fn measure(
     progress: &Progress,
 ) -> Result<()> {
     let products = options.only.map_or(vec![Product::ZooKeeper, Product::Zkd], |only| vec![only]);
-    let needs: &[_] = if products.contains(&Product::ZooKeeper) { &zookeeper::NEEDS } else { &[] };
-    packages::install_programs(&[&[("setpriv", "util-linux")], needs].concat(), progress)?;
-    let zookeeper = match products.contains(&Product::ZooKeeper) {
-        true => Some(zookeeper::fetch(progress)?),
-        false => None,
-    };
-    let programs = Programs { zkd, zookeeper };
+    let programs = Programs { zkd, zookeeper: bench::install(&products, progress)? };
     let scenarios =
         if options.scenarios.is_empty() { Scenario::ALL.to_vec() } else { options.scenarios.clone() };
 

@@ -14,16 +14,16 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
+use zke_bench_results::Measurement;
 use zke_wire::Request;
 
 use crate::arguments::Arguments;
 use crate::load::Load;
-use crate::outcome::Outcome;
 use crate::sessions::PATIENCE;
 use crate::target::Target;
 use crate::workload::{Pending, Workload};
 
-pub async fn run(arguments: &Arguments) -> Result<Outcome> {
+pub async fn run(arguments: &Arguments) -> Result<Measurement> {
     let workload = Workload::new(arguments);
     let clients =
         timeout(PATIENCE, prepare(arguments, &workload)).await.context("making the keys took too long")??;

@@ -7,10 +7,11 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::timeout;
+use zke_bench_results::Measurement;
 use zke_client::ClientError;
 
 use crate::arguments::Arguments;
-use crate::outcome::{Outcome, Tally};
+use crate::outcome::Tally;
 use crate::schedule::Schedule;
 use crate::sessions::PATIENCE;
 use crate::window::Window;
@@ -32,7 +33,7 @@ impl Load {
         workload: Workload,
         clients: Vec<C>,
         drive: impl AsyncFn(&Load, usize, C) -> Result<()> + Copy + 'static,
-    ) -> Result<Outcome> {
+    ) -> Result<Measurement> {
         let load = Rc::new(Load {
             workload,
             tally: RefCell::new(Tally::new()),
@@ -58,7 +59,7 @@ impl Load {
         let ended = timeout(PATIENCE, async { while tasks.join_next().await.is_some() {} });
         ended.await.context("some requests were not answered within a minute")?;
         let tally = Rc::into_inner(load).context("a connection is still in use")?.tally.into_inner();
-        Ok(Outcome::new(tally, arguments.measure(), &usage))
+        Ok(tally.finish(arguments.measure(), &usage))
     }
 
     pub fn requests(&self, number: usize) -> Requests<'_> {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use zke_bench_results::Memory;
 use zke_client::Message;
 use zke_test_client::Connection;
 use zke_wire::{Acl, ErrorCode, MultiResult, Request, Response};
 
 use crate::arguments::Arguments;
-use crate::processes::Memory;
+use crate::processes::memory;
 use crate::sessions::{SETTLE, open_one, reply};
 
 /// Maximum number of pending requests.
@@ -36,7 +37,7 @@ pub async fn fill(arguments: &Arguments) -> Result<Memory> {
     timeout(FILL_LIMIT, creating).await.context("creating the tree took too long")??;
     connection.close().await?;
     sleep(SETTLE).await;
-    Memory::now(&arguments.pids)
+    memory(&arguments.pids)
 }
 
 /// Runs the operation `overwrite`. Returns only after an error.

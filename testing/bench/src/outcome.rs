@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use serde::Serialize;
+use zke_bench_results::Measurement;
 
-use crate::processes::{Memory, Usage};
-use crate::threads::Thread;
+use crate::processes::Usage;
 
 /// The highest recorded latency. Longer ones count as this value, but cannot occur because the run ends earlier.
 const LATENCY_MAX_US: u64 = 600_000_000;
@@ -54,55 +53,17 @@ impl Tally {
         self.errors += 1;
         self.first_error.get_or_insert_with(error);
     }
-}
 
-/// The results, which are printed as one line.
-#[derive(Serialize)]
-pub struct Outcome {
-    pub ops: u64,
-    pub seconds: f64,
-    pub ops_per_s: f64,
-    pub p50_ms: f64,
-    pub p99_ms: f64,
-    pub p999_ms: f64,
-    pub max_ms: f64,
-    /// All acknowledged writes, including those of the warm-up.
-    pub writes: u64,
-    pub write_p50_ms: f64,
-    pub write_p99_ms: f64,
-    /// Error replies and lost connections.
-    pub errors: u64,
-    pub wrong_bodies: u64,
-    /// Replies that were not for the next pending request.
-    pub order_faults: u64,
-    pub first_error: Option<String>,
-    /// CPU time per operation, summed over all servers.
-    pub server_cpu_us_per_op: f64,
-    pub load_cpu_us_per_op: f64,
-    /// Cores that were used by neither the servers nor the load generator.
-    pub others_cores: f64,
-    /// Cores that the host did not give to this virtual machine.
-    pub stolen_cores: f64,
-    /// The cost per operation of each thread of the servers.
-    pub threads: Vec<Thread>,
-    /// The memory of all servers at the end.
-    #[serde(flatten)]
-    pub memory: Memory,
-    /// Growth of the servers' resident memory since the start.
-    pub server_rss_growth_mib: f64,
-}
-
-impl Outcome {
     /// Computes the results. `usage` covers approximately the measured period.
-    pub fn new(tally: Tally, measured: Duration, usage: &Usage) -> Outcome {
-        let latencies = &tally.latencies_us;
+    pub fn finish(self, measured: Duration, usage: &Usage) -> Measurement {
+        let latencies = &self.latencies_us;
         let ms = |us: u64| us as f64 / 1_000.0;
         let ops = latencies.len();
         let seconds = measured.as_secs_f64();
         let ops_per_s = ops as f64 / seconds;
         let per_op = if ops == 0 { 0.0 } else { 1.0 / usage.seconds / ops_per_s };
         let us_per_op = |used_s: f64| used_s * 1_000_000.0 * per_op;
-        Outcome {
+        Measurement {
             ops,
             seconds,
             ops_per_s,
@@ -110,13 +71,13 @@ impl Outcome {
             p99_ms: ms(latencies.value_at_quantile(0.99)),
             p999_ms: ms(latencies.value_at_quantile(0.999)),
             max_ms: ms(latencies.max()),
-            writes: tally.writes,
-            write_p50_ms: ms(tally.write_latencies_us.value_at_quantile(0.5)),
-            write_p99_ms: ms(tally.write_latencies_us.value_at_quantile(0.99)),
-            errors: tally.errors,
-            wrong_bodies: tally.wrong_bodies,
-            order_faults: tally.order_faults,
-            first_error: tally.first_error,
+            writes: self.writes,
+            write_p50_ms: ms(self.write_latencies_us.value_at_quantile(0.5)),
+            write_p99_ms: ms(self.write_latencies_us.value_at_quantile(0.99)),
+            errors: self.errors,
+            wrong_bodies: self.wrong_bodies,
+            order_faults: self.order_faults,
+            first_error: self.first_error,
             server_cpu_us_per_op: us_per_op(usage.cpu.servers),
             load_cpu_us_per_op: us_per_op(usage.cpu.own),
             others_cores: usage.cpu.others() / usage.seconds,
@@ -130,6 +91,8 @@ impl Outcome {
 
 #[cfg(test)]
 mod tests {
+    use zke_bench_results::Memory;
+
     use super::*;
     use crate::processes::CpuSeconds;
 
@@ -141,7 +104,7 @@ mod tests {
         let memory = |now_mib| Memory { now_mib, peak_mib: 9.0 };
         let usage =
             Usage { cpu, threads: Vec::new(), seconds: 2.0, memory_before: memory(1.5), memory: memory(4.0) };
-        let outcome = Outcome::new(tally, Duration::from_secs(2), &usage);
+        let outcome = tally.finish(Duration::from_secs(2), &usage);
         assert_eq!((outcome.ops, outcome.ops_per_s), (1_000, 500.0));
         assert!((outcome.p50_ms - 0.5).abs() < 0.002 && (outcome.p99_ms - 0.99).abs() < 0.002);
         assert!((outcome.server_cpu_us_per_op - 20.0).abs() < 0.01);

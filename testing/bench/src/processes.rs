@@ -4,9 +4,9 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use serde::Serialize;
+use zke_bench_results::{Memory, Thread};
 
-use crate::threads::{Thread, Threads};
+use crate::threads::Threads;
 
 /// Linux reports CPU time to user space in hundredths of a second, on all machines.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -46,26 +46,14 @@ impl CpuSeconds {
     }
 }
 
-/// Resident memory of all given processes together.
-#[derive(Debug, Clone, Copy, Serialize)]
-pub struct Memory {
-    #[serde(rename = "server_rss_mib")]
-    pub now_mib: f64,
-    /// The sum of the peak values of the processes.
-    #[serde(rename = "server_rss_peak_mib")]
-    pub peak_mib: f64,
-}
-
-impl Memory {
-    pub fn now(pids: &[u32]) -> Result<Memory> {
-        let mut memory = Memory { now_mib: 0.0, peak_mib: 0.0 };
-        for pid in pids {
-            let status = read(&format!("/proc/{pid}/status"))?;
-            memory.now_mib += field_kib(&status, "VmRSS:") / 1024.0;
-            memory.peak_mib += field_kib(&status, "VmHWM:") / 1024.0;
-        }
-        Ok(memory)
+pub fn memory(pids: &[u32]) -> Result<Memory> {
+    let mut memory = Memory { now_mib: 0.0, peak_mib: 0.0 };
+    for pid in pids {
+        let status = read(&format!("/proc/{pid}/status"))?;
+        memory.now_mib += field_kib(&status, "VmRSS:") / 1024.0;
+        memory.peak_mib += field_kib(&status, "VmHWM:") / 1024.0;
     }
+    Ok(memory)
 }
 
 /// The resources used in a period.
@@ -90,7 +78,7 @@ pub struct Meter {
 
 impl Meter {
     pub fn start(servers: Vec<u32>) -> Result<Meter> {
-        let (memory, threads) = (Memory::now(&servers)?, Threads::now(&servers));
+        let (memory, threads) = (memory(&servers)?, Threads::now(&servers));
         Ok(Meter { begun: Instant::now(), cpu: CpuSeconds::now(&servers)?, threads, memory, servers })
     }
 
@@ -98,7 +86,7 @@ impl Meter {
         let seconds = self.begun.elapsed().as_secs_f64();
         let cpu = CpuSeconds::now(&self.servers)?.since(self.cpu);
         let threads = Threads::now(&self.servers).since(&self.threads);
-        Ok(Usage { cpu, threads, seconds, memory_before: self.memory, memory: Memory::now(&self.servers)? })
+        Ok(Usage { cpu, threads, seconds, memory_before: self.memory, memory: memory(&self.servers)? })
     }
 }
 
@@ -154,7 +142,7 @@ mod tests {
     #[test]
     fn memory_is_summed_in_mib() {
         assert_eq!(field_kib("VmHWM:\t  4096 kB\nVmRSS:\t  2048 kB\n", "VmRSS:"), 2048.0);
-        let Memory { now_mib, peak_mib } = Memory::now(&[std::process::id()]).unwrap();
+        let Memory { now_mib, peak_mib } = memory(&[std::process::id()]).unwrap();
         assert!(now_mib > 0.5 && peak_mib >= now_mib * 0.99, "{now_mib} {peak_mib}");
     }
 }

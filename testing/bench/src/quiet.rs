@@ -6,11 +6,12 @@ use anyhow::{Context as _, Result};
 use tokio::net::TcpSocket;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
+use zke_bench_results::Measurement;
 use zke_client::new_session;
 use zke_test_client::{Connection, raw};
 
 use crate::arguments::Arguments;
-use crate::outcome::{Outcome, Tally};
+use crate::outcome::Tally;
 use crate::sessions::{PATIENCE, call};
 use crate::window::Window;
 
@@ -19,12 +20,12 @@ const SESSION_TIMEOUT_MS: i32 = 40_000;
 const EPHEMERAL: i32 = 1;
 const PATH: &str = "/quiet";
 
-pub async fn run(arguments: &Arguments) -> Result<Outcome> {
+pub async fn run(arguments: &Arguments) -> Result<Measurement> {
     let window = Window::begin(arguments);
     let usage = spawn_local(window.usage(arguments.pids.clone()));
     let tally = timeout(arguments.warm_up() + arguments.measure() + PATIENCE, drive(arguments, window));
     let tally = tally.await.context("a request was not answered within a minute")??;
-    Ok(Outcome::new(tally, arguments.measure(), &usage.await.context("measuring failed")??))
+    Ok(tally.finish(arguments.measure(), &usage.await.context("measuring failed")??))
 }
 
 async fn drive(arguments: &Arguments, window: Window) -> Result<Tally> {

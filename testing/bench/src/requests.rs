@@ -5,18 +5,18 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use tokio::time::timeout;
+use zke_bench_results::Measurement;
 use zke_client::Message;
 use zke_test_client::Connection;
 
 use crate::arguments::Arguments;
 use crate::load::Load;
 use crate::nodes;
-use crate::outcome::Outcome;
 use crate::sessions::{PATIENCE, call, open_all, open_one};
 use crate::target::Target;
 use crate::workload::{Pending, Workload};
 
-pub async fn run(arguments: &Arguments) -> Result<Outcome> {
+pub async fn run(arguments: &Arguments) -> Result<Measurement> {
     let (workload, targets) = (Workload::new(arguments), arguments.targets());
     timeout(PATIENCE, prepare(&workload, &targets[0])).await.context("making the nodes took too long")??;
     let connections = open_all(&targets, arguments.connections.get(), arguments.window.get()).await?;

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use zke_bench_results::Measurement;
 use zke_client::{ClientError, Message, new_session};
 use zke_test_client::Connection;
 use zke_wire::{ErrorCode, Request, Response};
 
 use crate::arguments::Arguments;
-use crate::outcome::{Outcome, Tally};
-use crate::processes::{Memory, Meter};
+use crate::outcome::Tally;
+use crate::processes::{Meter, memory};
 use crate::target::Target;
 
 /// The session timeout, long enough that no session expires on a busy machine. No pings are needed, because connections
@@ -28,7 +29,7 @@ const AT_A_TIME: usize = 16;
 pub const SETTLE: Duration = Duration::from_secs(2);
 
 /// Runs the operation `open`: all sessions are opened once, and are idle after that.
-pub async fn run(arguments: &Arguments) -> Result<Outcome> {
+pub async fn run(arguments: &Arguments) -> Result<Measurement> {
     let mut tally = Tally::new();
     let (count, at_a_time) = (arguments.connections.get(), arguments.window.get());
     let meter = Meter::start(arguments.pids.clone())?;
@@ -39,9 +40,9 @@ pub async fn run(arguments: &Arguments) -> Result<Outcome> {
     let elapsed = begun.elapsed();
     let mut usage = meter.stop()?;
     sleep(SETTLE).await;
-    usage.memory = Memory::now(&arguments.pids)?;
+    usage.memory = memory(&arguments.pids)?;
     close_all(connections).await?;
-    Ok(Outcome::new(tally, elapsed, &usage))
+    Ok(tally.finish(elapsed, &usage))
 }
 
 /// Opens the connections for a load. Each can have `window` unanswered requests. On return, all members have applied

@@ -4,27 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
-
-/// The fields of `/proc/PID/task/TID/schedstat`; see `Documentation/scheduler/sched-stats.rst` of Linux.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub struct Cost {
-    pub cpu_us: f64,
-    /// The time for which the thread was ready, but had no core.
-    pub delay_us: f64,
-    /// How often the thread got a core, after a wake-up or a preemption.
-    pub switches: f64,
-}
-
-/// The cost of one thread.
-#[derive(Debug, Clone, Serialize)]
-pub struct Thread {
-    /// The position of its process in the list of servers.
-    pub server: usize,
-    pub name: String,
-    #[serde(flatten)]
-    pub cost: Cost,
-}
+use zke_bench_results::{Cost, Thread};
 
 /// The costs since each thread started, by its folder in `/proc`.
 pub struct Threads(BTreeMap<PathBuf, Thread>);
@@ -34,7 +14,7 @@ impl Threads {
     pub fn now(pids: &[u32]) -> Threads {
         let of_server = |(server, pid)| {
             let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-            tasks.filter_map(move |task| Some((task.path(), Thread::read(server, &task.path())?)))
+            tasks.filter_map(move |task| Some((task.path(), read_thread(server, &task.path())?)))
         };
         Threads(pids.iter().enumerate().flat_map(of_server).collect())
     }
@@ -49,37 +29,15 @@ impl Threads {
     }
 }
 
-impl Thread {
-    fn read(server: usize, folder: &Path) -> Option<Thread> {
-        let read = |file| fs::read_to_string(folder.join(file)).ok();
-        Some(Thread {
-            server,
-            name: read("comm")?.trim().to_owned(),
-            cost: Cost::parse(&read("schedstat")?)?,
-        })
-    }
-
-    pub fn scaled(&self, factor: f64) -> Thread {
-        let Cost { cpu_us, delay_us, switches } = self.cost;
-        let cost = Cost { cpu_us: cpu_us * factor, delay_us: delay_us * factor, switches: switches * factor };
-        Thread { cost, ..self.clone() }
-    }
+fn read_thread(server: usize, folder: &Path) -> Option<Thread> {
+    let read = |file| fs::read_to_string(folder.join(file)).ok();
+    Some(Thread { server, name: read("comm")?.trim().to_owned(), cost: parse_cost(&read("schedstat")?)? })
 }
 
-impl Cost {
-    fn parse(schedstat: &str) -> Option<Cost> {
-        let mut fields = schedstat.split_whitespace();
-        let mut next = || fields.next()?.parse::<f64>().ok();
-        Some(Cost { cpu_us: next()? / 1_000.0, delay_us: next()? / 1_000.0, switches: next()? })
-    }
-
-    fn since(self, before: Cost) -> Cost {
-        Cost {
-            cpu_us: self.cpu_us - before.cpu_us,
-            delay_us: self.delay_us - before.delay_us,
-            switches: self.switches - before.switches,
-        }
-    }
+fn parse_cost(schedstat: &str) -> Option<Cost> {
+    let mut fields = schedstat.split_whitespace();
+    let mut next = || fields.next()?.parse::<f64>().ok();
+    Some(Cost { cpu_us: next()? / 1_000.0, delay_us: next()? / 1_000.0, switches: next()? })
 }
 
 #[cfg(test)]
@@ -88,7 +46,7 @@ mod tests {
 
     fn threads(schedstats: [(&str, &str); 3]) -> Threads {
         let thread = |(name, schedstat): (&str, &str)| {
-            (name.into(), Thread { server: 0, name: name.to_owned(), cost: Cost::parse(schedstat).unwrap() })
+            (name.into(), Thread { server: 0, name: name.to_owned(), cost: parse_cost(schedstat).unwrap() })
         };
         Threads(schedstats.map(thread).into())
     }

@@ -11,19 +11,20 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, poll};
 use tokio::task::{spawn_local, unconstrained};
 use tokio::time::timeout;
+use zke_bench_results::Measurement;
 use zke_client::Message;
 use zke_test_client::Connection;
 use zke_wire::{ErrorCode, EventKind, Request, Response, WatcherEvent};
 
 use crate::arguments::Arguments;
 use crate::nodes::create;
-use crate::outcome::{Outcome, Tally};
+use crate::outcome::Tally;
 use crate::sessions::{PATIENCE, call, close_all, open_all, open_one, reply};
 use crate::window::Window;
 
 const NODE: &str = "/load-watched";
 
-pub async fn run(arguments: &Arguments) -> Result<Outcome> {
+pub async fn run(arguments: &Arguments) -> Result<Measurement> {
     let mut writer = open_one(&arguments.targets()[0], 1).await?;
     let data = vec![b'x'; arguments.bytes as usize];
     let created = call(&mut writer, &create(NODE.to_owned(), data.clone().into())).await?;
@@ -60,7 +61,7 @@ pub async fn run(arguments: &Arguments) -> Result<Outcome> {
     let usage = usage.await.context("measuring failed")??;
     close_all(watchers).await?;
     writer.close().await?;
-    Ok(Outcome::new(tally, arguments.measure(), &usage))
+    Ok(tally.finish(arguments.measure(), &usage))
 }
 
 /// Sets the watch of each connection.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use serde::Serialize;
+use zke_bench_results::Measurement;
 use zke_kit::progress::Step;
 use zke_kit::server::Server;
 
 use super::plan::{Plan, Turn};
-use super::report::{Measurement, Report};
+use super::report::Report;
 use super::shape::{Load, Op, Shape};
 use super::table::{aligned, median, shown};
 use super::{LOAD_LIMIT, run_generator};

@@ -1,6 +1,6 @@
 //! The table that shows what a single request costs on each thread of zkd.
 
-use serde::{Deserialize, Serialize};
+use zke_bench_results::Thread;
 
 use super::report::Report;
 use super::shape::Op;
@@ -13,17 +13,6 @@ const NAMES: [&str; 4] = ["clients", "raft", "log", "apply"];
 const CPU_US_MIN: f64 = 1.0;
 const LEGEND: &str =
     "A switch gives a core to the thread, and the delay is its wait for that core. Followers are added up.";
-
-/// The cost of one operation on one thread. `threads.rs` of the load generator explains the fields.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Thread {
-    /// 0 for the leader.
-    pub server: usize,
-    pub name: String,
-    pub cpu_us: f64,
-    pub delay_us: f64,
-    pub switches: f64,
-}
 
 /// Returns the table, or `None` if no single read or write was measured.
 pub fn table(report: &Report) -> Option<String> {
@@ -42,9 +31,9 @@ pub fn table(report: &Report) -> Option<String> {
                     })
                 };
                 let costs = [
-                    sum(|thread| thread.cpu_us)?,
-                    sum(|thread| thread.switches)?,
-                    sum(|thread| thread.delay_us)?,
+                    sum(|thread| thread.cost.cpu_us)?,
+                    sum(|thread| thread.cost.switches)?,
+                    sum(|thread| thread.cost.delay_us)?,
                 ];
                 if costs[0] >= CPU_US_MIN {
                     let labels = [shape.to_string(), members.to_string(), role.to_owned(), name.to_owned()];

@@ -5,45 +5,19 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+use zke_bench_results::Measurement;
 
 use super::fairness;
 use super::large_state::Event;
 use super::machine::Machine;
 use super::plan::Description;
 use super::plot::{self, Panel};
-use super::profile::{self, Thread};
+use super::profile;
 use super::shape::Shape;
 use super::table::{aligned, median, number, shown, shown_ratio};
 use super::warm_up::WarmUp;
 use crate::servers::{HEAP, Product};
-
-/// The output of one run of the load generator.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Measurement {
-    pub ops: u64,
-    pub seconds: f64,
-    pub ops_per_s: f64,
-    pub p50_ms: f64,
-    pub p99_ms: f64,
-    pub p999_ms: f64,
-    pub max_ms: f64,
-    pub writes: u64,
-    pub write_p50_ms: f64,
-    pub write_p99_ms: f64,
-    pub errors: u64,
-    pub wrong_bodies: u64,
-    pub order_faults: u64,
-    pub first_error: Option<String>,
-    pub server_cpu_us_per_op: f64,
-    pub load_cpu_us_per_op: f64,
-    pub others_cores: f64,
-    pub stolen_cores: f64,
-    pub threads: Vec<Thread>,
-    pub server_rss_mib: f64,
-    pub server_rss_peak_mib: f64,
-    pub server_rss_growth_mib: f64,
-}
 
 #[derive(Debug, Serialize)]
 pub struct Record {
@@ -330,6 +304,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
+    use zke_bench_results::{Cost, Thread};
+
     use super::*;
     use crate::bench::{Options, plan};
 
@@ -405,8 +381,8 @@ mod tests {
     #[test]
     fn the_profile_adds_the_threads_of_all_followers() {
         let mut record = single_write(Product::Zkd, 100.0);
-        let log =
-            |server| Thread { server, name: "log".to_owned(), cpu_us: 20.0, delay_us: 4.0, switches: 1.5 };
+        let cost = Cost { cpu_us: 20.0, delay_us: 4.0, switches: 1.5 };
+        let log = |server| Thread { server, name: "log".to_owned(), cost };
         record.measured.threads = (0..3).map(log).collect();
         assert_eq!(last_row(&report(vec![record]))[2..], ["followers", "log", "40.0", "3.00", "8.00"]);
     }

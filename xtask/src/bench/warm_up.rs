@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use serde::Serialize;
+use zke_bench_results::Measurement;
 
-use super::report::Measurement;
 use super::shape::{Load, Op, Shape};
 use crate::servers::Product;
 

@@ -6,10 +6,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
+use zke_bench_results::{Gaps, Seen, WriterOutcome};
 
 use super::Scenario;
-use super::writers::{Seen, Witness, Writer};
 use crate::bench::machine::Machine;
+use crate::bench::table::median;
 use crate::servers::{HEAP, Product};
 
 /// One run of a scenario on one server.
@@ -65,13 +66,14 @@ pub fn read(file: &Path) -> Result<Vec<Run>> {
 }
 
 impl Run {
-    pub fn new(product: Product, scenario: Scenario, victim: usize, seen: Seen) -> Run {
-        let (moving, staying): (Vec<Writer>, Vec<Writer>) =
+    pub fn new(product: Product, scenario: Scenario, victim: usize, seen: Gaps) -> Run {
+        let (moving, staying): (Vec<WriterOutcome>, Vec<WriterOutcome>) =
             seen.writers.into_iter().partition(|writer| writer.home == victim);
-        let longest =
-            |writers: &[Writer]| writers.iter().map(|writer| writer.longest_gap_ms).fold(0.0, f64::max);
+        let longest = |writers: &[WriterOutcome]| {
+            writers.iter().map(|writer| writer.longest_gap_ms).fold(0.0, f64::max)
+        };
         let all = || staying.iter().chain(&moving);
-        let told = |writer: &Writer| writer.first_error.clone();
+        let told = |writer: &WriterOutcome| writer.first_error.clone();
         Run {
             product,
             scenario,
@@ -80,7 +82,7 @@ impl Run {
             errors_at_others: staying.iter().map(|writer| writer.connections_lost + writer.refused).sum(),
             unanswered: all().map(|writer| writer.unanswered).sum(),
             sessions_lost: all().map(|writer| writer.sessions_lost).sum(),
-            stale: all().map(|writer| writer.stale).sum::<u32>() + u32::from(seen.witness == Witness::Stale),
+            stale: all().map(|writer| writer.stale).sum::<u32>() + u32::from(seen.witness == Seen::Stale),
             elections: 0,
             first_error: staying.iter().find_map(told).or_else(|| moving.iter().find_map(told)),
         }
@@ -201,7 +203,7 @@ impl Report {
 fn spread(mut values: Vec<f64>) -> Option<Spread> {
     values.sort_by(f64::total_cmp);
     let (last, count) = (*values.last()?, values.len());
-    let median = f64::midpoint(values[count / 2], values[(count - 1) / 2]);
+    let median = median(values.iter().copied())?;
     Some(Spread { median, p90: values[(count * 9).div_ceil(10) - 1], max: last })
 }
 
@@ -209,12 +211,12 @@ fn spread(mut values: Vec<f64>) -> Option<Spread> {
 mod tests {
     use super::*;
 
-    fn writer(home: usize, longest_gap_ms: f64) -> Writer {
-        Writer { home, longest_gap_ms, ..Writer::default() }
+    fn writer(home: usize, longest_gap_ms: f64) -> WriterOutcome {
+        WriterOutcome { home, longest_gap_ms, ..WriterOutcome::default() }
     }
 
-    fn run(scenario: Scenario, writers: Vec<Writer>) -> Run {
-        Run::new(Product::Zkd, scenario, 1, Seen { writers, witness: Witness::Nothing })
+    fn run(scenario: Scenario, writers: Vec<WriterOutcome>) -> Run {
+        Run::new(Product::Zkd, scenario, 1, Gaps { writers, witness: Seen::Nothing })
     }
 
     #[test]
@@ -234,20 +236,20 @@ mod tests {
 
     #[test]
     fn a_planned_restart_may_close_only_connections_of_the_restarted_member() {
-        let lost = |home| Writer { connections_lost: 1, ..writer(home, 1.0) };
+        let lost = |home| WriterOutcome { connections_lost: 1, ..writer(home, 1.0) };
         assert_eq!(run(Scenario::LeaderRestart, vec![lost(1)]).fault(), None);
         assert!(run(Scenario::LeaderRestart, vec![lost(0)]).fault().is_some());
         assert_eq!(run(Scenario::LeaderKill, vec![lost(0)]).fault(), None);
-        let unanswered = Writer { unanswered: 1, ..lost(1) };
+        let unanswered = WriterOutcome { unanswered: 1, ..lost(1) };
         assert!(run(Scenario::LeaderRestart, vec![unanswered.clone()]).fault().is_some());
         assert_eq!(run(Scenario::LeaderKill, vec![unanswered]).fault(), None);
     }
 
     #[test]
     fn a_lost_session_and_a_stale_read_are_always_errors() {
-        let expired = Writer { sessions_lost: 1, ..writer(1, 1.0) };
+        let expired = WriterOutcome { sessions_lost: 1, ..writer(1, 1.0) };
         assert!(run(Scenario::LeaderHang, vec![expired]).fault().is_some());
-        let seen = Seen { writers: vec![writer(1, 1.0)], witness: Witness::Stale };
+        let seen = Gaps { writers: vec![writer(1, 1.0)], witness: Seen::Stale };
         assert!(Run::new(Product::Zkd, Scenario::LeaderHang, 1, seen).fault().is_some());
     }
 }

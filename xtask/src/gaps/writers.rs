@@ -7,40 +7,13 @@ use std::path::Path;
 use std::process::{ChildStdin, ChildStdout, Stdio};
 
 use anyhow::{Context, Result, bail};
-use serde::Deserialize;
+use zke_bench_results::Gaps;
 use zke_kit::process::{Running, attached};
 
 pub struct Writers {
     _process: Running,
     orders: ChildStdin,
     words: BufReader<ChildStdout>,
-}
-
-/// The results that `zke-writers` prints.
-#[derive(Debug, Clone, Deserialize)]
-pub struct Seen {
-    pub writers: Vec<Writer>,
-    pub witness: Witness,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-pub struct Writer {
-    pub home: usize,
-    pub longest_gap_ms: f64,
-    pub connections_lost: u32,
-    pub refused: u32,
-    pub sessions_lost: u32,
-    pub unanswered: u32,
-    pub stale: u32,
-    pub first_error: Option<String>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Witness {
-    Nothing,
-    Fresh,
-    Stale,
 }
 
 impl Writers {
@@ -70,7 +43,7 @@ impl Writers {
         self.expect("calm")
     }
 
-    pub fn end(mut self) -> Result<Seen> {
+    pub fn end(mut self) -> Result<Gaps> {
         self.write_line("end")?;
         let line = self.read_line()?;
         serde_json::from_str(&line).with_context(|| format!("parse the output of the writers: {line}"))

@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
-use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use zke_bench_results::Gaps;
 
-use crate::witness::{Seen, Witness};
+use crate::witness::Witness;
 use crate::writer::{Tally, Writer};
 
 /// The number of writers per member. The result of a single writer could be chance.
@@ -53,14 +53,6 @@ struct Arguments {
     victim: usize,
 }
 
-#[derive(Serialize)]
-struct Outcome {
-    writers: Vec<writer::Outcome>,
-    /// The result of a reader that stayed connected to the suspended member, and sent its request before that member
-    /// was resumed.
-    witness: Seen,
-}
-
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     ensure!(
@@ -74,7 +66,7 @@ fn main() -> Result<()> {
     print_line(&serde_json::to_string(&outcome).context("cannot print the outcome")?)
 }
 
-async fn run(arguments: &Arguments) -> Result<Outcome> {
+async fn run(arguments: &Arguments) -> Result<Gaps> {
     let mut orders = stdin_lines();
     let mut tasks = JoinSet::new();
     let mut tallies = Vec::new();
@@ -109,7 +101,7 @@ async fn run(arguments: &Arguments) -> Result<Outcome> {
         .collect();
     let closing = async { while tasks.join_next().await.is_some() {} };
     timeout(END_LIMIT, closing).await.context("the writers' sessions could not be closed")?;
-    Ok(Outcome { writers, witness: witness.end().await })
+    Ok(Gaps { writers, witness: witness.end().await })
 }
 
 /// Waits until all writers write without long pauses, and at least for `earliest`.

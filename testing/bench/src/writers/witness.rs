@@ -6,8 +6,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use serde::Serialize;
 use tokio::time::timeout;
+use zke_bench_results::Seen;
 use zke_client::{ClientError, Message, Reply, new_session};
 use zke_test_client::Connection;
 use zke_wire::{Request, Response};
@@ -21,16 +21,6 @@ pub struct Witness {
     connection: Connection,
     acknowledged: u64,
     is_asking: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Seen {
-    /// The connection was closed without a reply, or there was no reply in time.
-    Nothing,
-    /// The reply has the last acknowledged value, or a later one.
-    Fresh,
-    Stale,
 }
 
 impl Witness {

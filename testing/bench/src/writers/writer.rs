@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
-use serde::Serialize;
 use tokio::time::{sleep, timeout};
+use zke_bench_results::WriterOutcome;
 use zke_client::{ClientError, Message, Reply, new_session, same_session};
 use zke_test_client::Connection;
 use zke_wire::{Acl, ConnectResponse, ErrorCode, Request, Response, Zxid};
@@ -45,26 +45,7 @@ pub struct Tally {
     is_ended: bool,
     acknowledged: u64,
     last_error: Option<String>,
-    outcome: Outcome,
-}
-
-/// The results of one writer since the measurement started.
-#[derive(Debug, Default, Clone, Serialize)]
-pub struct Outcome {
-    /// The member to which the writer was connected at the start.
-    home: usize,
-    longest_gap_ms: f64,
-    /// Connections that were closed, or given up because there was no reply. Failed attempts are
-    /// not counted.
-    connections_lost: u32,
-    /// Error replies.
-    refused: u32,
-    sessions_lost: u32,
-    /// Requests that were applied although the connection was lost before their reply.
-    unanswered: u32,
-    /// Reads that returned an older value than the last acknowledged write.
-    stale: u32,
-    first_error: Option<String>,
+    outcome: WriterOutcome,
 }
 
 impl Tally {
@@ -74,10 +55,10 @@ impl Tally {
     }
 
     /// Stops the writer and returns its results.
-    pub fn end(&mut self, home: usize, now: Instant) -> Outcome {
+    pub fn end(&mut self, home: usize, now: Instant) -> WriterOutcome {
         self.is_ended = true;
         let longest_gap_ms = self.gap.longest(now).as_secs_f64() * 1_000.0;
-        Outcome { home, longest_gap_ms, ..self.outcome.clone() }
+        WriterOutcome { home, longest_gap_ms, ..self.outcome.clone() }
     }
 
     pub fn wrote_within(&self, limit: Duration, now: Instant) -> bool {
@@ -253,7 +234,7 @@ impl Writer {
         }
     }
 
-    fn count(&self, counter: fn(&mut Outcome) -> &mut u32, told: &str) {
+    fn count(&self, counter: fn(&mut WriterOutcome) -> &mut u32, told: &str) {
         let mut tally = self.tally.borrow_mut();
         if tally.is_marked && !tally.is_ended {
             *counter(&mut tally.outcome) += 1;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
+use zke_bench_results::Measurement;
 use zke_kit::ports::free_ports;
 use zke_kit::program::Program;
 use zke_kit::server::Server;
@@ -14,7 +15,6 @@ use zke_kit::server::Server;
 use super::cpu_limit;
 use super::setup::{FAR, Setup};
 use crate::bench::plan::Plan;
-use crate::bench::report::Measurement;
 use crate::bench::{FILL_LIMIT, LOAD_LIMIT, Options, SETTINGS};
 use crate::servers::{self, Product, Programs};
 

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use serde::Serialize;
+use zke_bench_results::Measurement;
 
 use super::setup::{Delays, Setup};
 use crate::bench::machine::Machine;
 use crate::bench::plan::Plan;
-use crate::bench::report::Measurement;
 use crate::bench::table::{aligned, median, number, shown};
 use crate::bench::warm_up::WarmUp;
 use crate::servers::Product;
@@ -46,7 +46,7 @@ type Row = (&'static str, Case, fn(&Run) -> f64);
 const ROWS: [Row; 15] = [
     ("256 clients, 10 % writes: highest rate, per second", Case::Highest, |run| run.measured.ops_per_s),
     ("… CPU per request, µs", Case::Highest, |run| run.measured.server_cpu_us_per_op),
-    ("… memory of all members, MiB", Case::Highest, |run| run.measured.server_rss_mib),
+    ("… memory of all members, MiB", Case::Highest, |run| run.measured.memory.now_mib),
     ("the same at a fixed rate: served per second", Case::Fixed, |run| run.measured.ops_per_s),
     ("… CPU per request, µs", Case::Fixed, |run| run.measured.server_cpu_us_per_op),
     ("… p50 of writes, ms", Case::Fixed, |run| run.measured.write_p50_ms),
