@@ -12,9 +12,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
 use crate::cluster::Cluster;
-use crate::kubectl::wait_for;
 
 /// Time limit for a request, equal to that of the API server.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -2,9 +2,10 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use zke_kit::wait::wait_for;
 
 use crate::ensemble::READY_LIMIT;
-use crate::kubectl::{find_condition, wait_for};
+use crate::kubectl::find_condition;
 use crate::scenario::{Scenario, python_pod_spec};
 
 /// Creates a claim for archives.

@@ -9,10 +9,11 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use zke_kit::process::{Running, attached};
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 use crate::ensemble::READY_LIMIT;
 use crate::go;
-use crate::kubectl::{condition, wait_for};
+use crate::kubectl::condition;
 use crate::scenario::Scenario;
 
 /// cert-manager in a scenario's namespace. It is stopped when this value is dropped.

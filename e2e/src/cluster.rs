@@ -15,11 +15,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step};
+use zke_kit::wait::wait_for;
 
 use crate::control_plane::{self, ADMIN_KUBECONFIG};
 use crate::image::Image;
 use crate::inside::Machine;
-use crate::kubectl::{Kubectl, condition, wait_for};
+use crate::kubectl::{Kubectl, condition};
 use crate::network::{NODES, NodeNumber};
 use crate::node::{self, containerd_socket};
 use crate::pki::Pki;

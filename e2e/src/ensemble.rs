@@ -10,8 +10,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use zke_check::{Figures, History, Options, Verdict};
 use zke_kit::process::Running;
+use zke_kit::wait::wait_for;
 
-use crate::kubectl::{condition, find_condition, wait_for};
+use crate::kubectl::{condition, find_condition};
 use crate::scenario::Scenario;
 
 /// Time limit until an ensemble is Ready, from empty disks or after the loss of all pods. It takes

@@ -14,10 +14,10 @@ use zke_kit::packages::install_programs;
 use zke_kit::process::Running;
 use zke_kit::program::find;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 use crate::ensemble::READY_LIMIT;
 use crate::go;
-use crate::kubectl::wait_for;
 use crate::network::{NODES, SERVICES};
 use crate::scenario::Scenario;
 

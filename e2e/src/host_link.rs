@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
-use crate::kubectl::wait_for;
 use crate::network::{BRIDGE, HOST, NODES, PODS, RANGE, SERVICES, ip};
 
 const HOST_END: &str = "zke-host";

@@ -1,17 +1,10 @@
 //! Accesses the cluster's API through kubectl, as users do.
 
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use serde_json::Value;
 use zke_kit::program::Program;
-
-/// The shortest pause between two polls. The pause grows during a wait, because each start of kubectl takes CPU time
-/// from the cluster. It always stays shorter than the restart of a member.
-const POLL_MIN: Duration = Duration::from_millis(300);
-const POLL_MAX: Duration = Duration::from_millis(1_500);
 
 #[derive(Clone, Debug)]
 pub struct Kubectl {
@@ -59,26 +52,6 @@ impl Kubectl {
     }
 }
 
-/// Polls `look` until it returns a value, for at most `limit`. An error of `look` counts as "not
-/// yet", and is shown at the end.
-pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    let begun = Instant::now();
-    loop {
-        let outcome = look();
-        if let Ok(Some(found)) = outcome {
-            return Ok(found);
-        }
-        if begun.elapsed() >= limit {
-            let message = format!("waited {} s for {what}", limit.as_secs());
-            return match outcome {
-                Err(error) => Err(error.context(message)),
-                Ok(_) => bail!(message),
-            };
-        }
-        thread::sleep((begun.elapsed() / 8).clamp(POLL_MIN, POLL_MAX));
-    }
-}
-
 /// The status of an object's condition: `True`, `False`, `Unknown`, or `None` if it does not exist.
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a str> {
     find_condition(object, kind)?["status"].as_str()
@@ -101,11 +74,5 @@ mod tests {
         assert_eq!(condition(&node, "Ready"), Some("True"));
         assert_eq!(condition(&node, "DiskPressure"), None);
         assert_eq!(condition(&json!({}), "Ready"), None);
-    }
-
-    #[test]
-    fn a_wait_that_times_out_reports_the_last_error() {
-        let error = wait_for::<()>("the moon", Duration::ZERO, || bail!("cloudy")).unwrap_err();
-        assert_eq!(format!("{error:#}"), "waited 0 s for the moon: cloudy");
     }
 }

@@ -11,10 +11,11 @@ use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::python::Python;
+use zke_kit::wait::wait_for;
 
 use crate::api_proxy::ApiProxy;
 use crate::cluster::Cluster;
-use crate::kubectl::{Kubectl, wait_for};
+use crate::kubectl::Kubectl;
 use crate::{clients, document, upstream};
 
 /// Time limit for a client pod. It starts within seconds, and its checks take less than a minute.

@@ -7,9 +7,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::backups::{claim, ended, on_claim, why};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
-use zke_e2e::kubectl::{condition, wait_for};
+use zke_e2e::kubectl::condition;
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
+use zke_kit::wait::wait_for;
 
 const CLAIM: &str = "zk-backups";
 

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use zke_e2e::cert_manager::CertManager;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, manifest, uids};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{blocks, section};
+use zke_kit::wait::wait_for;
 
 /// Time limit for replacing the CA. In each of the three phases, the nodes must update the files of all members, which
 /// takes a minute and a half by default.

@@ -8,8 +8,9 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
-use zke_e2e::kubectl::{condition, wait_for};
+use zke_e2e::kubectl::condition;
 use zke_e2e::scenario::Scenario;
+use zke_kit::wait::wait_for;
 
 const OPERATOR: &str = "--namespace zke-system deployment/zke-operator";
 

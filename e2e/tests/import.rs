@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::firewall::Firewall;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::document::{blocks, commands, section};
 use zke_kit::ensemble::Ensemble as Servers;
 use zke_kit::java::{Java, QUORUM_PEER};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 /// The StatefulSet of `helm install old bitnami/zookeeper`.
 const CHART: &str = "old-zookeeper";

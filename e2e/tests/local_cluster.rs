@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use zke_e2e::clients::PYTHON;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
+use zke_kit::wait::wait_for;
 
 const LIMIT: Duration = Duration::from_secs(120);
 

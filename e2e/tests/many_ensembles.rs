@@ -11,8 +11,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, manifest};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
+use zke_kit::wait::wait_for;
 
 const RUNNING: usize = 30;
 const SUSPENDED: usize = 170;

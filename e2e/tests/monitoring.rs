@@ -12,8 +12,9 @@ mod waiting_times;
 use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
-use zke_e2e::kubectl::{find_condition, wait_for};
+use zke_e2e::kubectl::find_condition;
 use zke_e2e::scenario::Scenario;
+use zke_kit::wait::wait_for;
 
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::faults::Faults;

@@ -7,10 +7,10 @@ use zke_e2e::clients::PYTHON;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
 use zke_e2e::firewall::Firewall;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::network::NODES;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::document::blocks;
+use zke_kit::wait::wait_for;
 
 const CLIENT: &[u16] = &[2181, 2281];
 const METRICS: &[u16] = &[7000, 8080];

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images, uids};
-use zke_e2e::kubectl::{condition, wait_for};
+use zke_e2e::kubectl::condition;
 use zke_e2e::node::PAUSE_IMAGE;
 use zke_e2e::scenario::{Scenario, is_full};
+use zke_kit::wait::wait_for;
 
 const SERVER_IMAGE: &str = "ghcr.io/zkensemble/zkd";
 const OPERATOR: &str = "--namespace zke-system deployment/zke-operator";

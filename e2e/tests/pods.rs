@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use zke_e2e::ensemble::READY_LIMIT;
-use zke_e2e::kubectl::wait_for;
+use zke_kit::wait::wait_for;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 use zke_e2e::backups::claim;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
-use zke_e2e::kubectl::{condition, find_condition, wait_for};
+use zke_e2e::kubectl::{condition, find_condition};
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{commands, section};
+use zke_kit::wait::wait_for;
 
 const NAME: &str = "shop-solrcloud-zookeeper";
 

@@ -9,9 +9,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, uids};
-use zke_e2e::kubectl::{condition, wait_for};
+use zke_e2e::kubectl::condition;
 use zke_e2e::scenario::Scenario;
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
 /// Time limit for a takeover. The standby gets the Lease after lease.durationSeconds (15), and then checks every
 /// ensemble immediately.

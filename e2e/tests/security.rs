@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use zke_e2e::cert_manager::CertManager;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
-use zke_e2e::kubectl::{condition, find_condition, wait_for};
+use zke_e2e::kubectl::{condition, find_condition};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::document::{blocks, commands, section};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
 use client::{Kazoo, Mounted, handshake, java};
 

@@ -11,8 +11,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use zke_e2e::ensemble::READY_LIMIT;
-use zke_e2e::kubectl::wait_for;
 use zke_kit::document::{commands, section};
+use zke_kit::wait::wait_for;
 
 use crate::gitops::site::Site;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use serde_json::json;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::packages::install_without_services;
 use zke_kit::ports::free_ports;
 use zke_kit::process::{Running, attached};
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 /// Installs a registry and skopeo. Serves the same images at the returned address here and in each of these network
 /// namespaces.

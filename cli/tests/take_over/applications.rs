@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
-use zke_e2e::kubectl::wait_for;
 use zke_kit::ports::free_ports;
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 use zke_test_client::raw::{data_of, get};
 
 use crate::take_over::load::session;

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use zke_e2e::clients::java_image;
 use zke_e2e::document::run_commands;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, client_address};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::{Scenario, is_full, python_pod_spec};
 use zke_kit::document::{blocks, commands};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
 use crate::take_over::load::fill;
 use crate::take_over::scene::{ZKE, java};

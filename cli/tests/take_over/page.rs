@@ -1,11 +1,11 @@
 //! The normal move, and the way back.
 
 use anyhow::{Result, ensure};
-use zke_e2e::kubectl::wait_for;
 use zke_kit::document::commands;
 use zke_kit::java::QUORUM_PEER;
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
+use zke_kit::wait::wait_for;
 use zke_test_client::raw::{Raw, create, data_of, get, same_session};
 use zke_wire::ErrorCode;
 

@@ -10,7 +10,6 @@ use std::{fs, thread};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
-use zke_e2e::kubectl::wait_for;
 use zke_kit::checkout::Checkout;
 use zke_kit::document::{blocks, commands};
 use zke_kit::ensemble::Ensemble;
@@ -18,6 +17,7 @@ use zke_kit::java::{Java, QUORUM_PEER};
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 use zke_kit::{build, server};
 
 pub const LIMIT: Duration = Duration::from_secs(180);

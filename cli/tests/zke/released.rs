@@ -2,11 +2,11 @@
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use zke_e2e::kubectl::wait_for;
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::progress::Progress;
 use zke_kit::server::{self, SERVE_LIMIT, Server};
+use zke_kit::wait::wait_for;
 use zke_releases::Interface;
 use zke_test_client::raw::{self, Raw};
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
-use zke_e2e::kubectl::wait_for;
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
 pub const LIMIT: Duration = Duration::from_secs(600);
 

@@ -1,13 +1,13 @@
 //! A Kafka broker that protects its znodes with `sasl` ACLs.
 
 use anyhow::{Context, Result, ensure};
-use zke_e2e::kubectl::wait_for;
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::java::Java;
 use zke_kit::ports::free_ports;
 use zke_kit::process::Running;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 use crate::kerberos::realm::{LIMIT, Realm, SERVICE};
 use crate::kerberos::zkd;

@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, images, uids};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{blocks, commands, section};
+use zke_kit::wait::wait_for;
 
 use crate::kerberos::realm::{LIMIT, Realm};
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tempfile::TempDir;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::packages::install_without_services;
 use zke_kit::checkout::Checkout;
 use zke_kit::java::Java;
@@ -14,6 +13,7 @@ use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::python::Python;
+use zke_kit::wait::wait_for;
 
 pub const SERVICE: &str = "zookeeper/127.0.0.1";
 pub const LIMIT: Duration = Duration::from_secs(180);

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images};
 use zke_e2e::image::Image;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
+use zke_kit::wait::wait_for;
 use zke_releases::{LATEST, history};
 
 use crate::life::NAME;

@@ -7,12 +7,12 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::go;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::network::NODES;
 use zke_e2e::node::driver_folder;
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::{Running, attached};
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 use crate::life::member::Member;
 use crate::life::{NAME, follow_the_page, is_full};

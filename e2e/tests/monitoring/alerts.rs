@@ -7,9 +7,9 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::document;
 use zke_e2e::ensemble::READY_LIMIT;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{commands, section};
+use zke_kit::wait::wait_for;
 
 use crate::monitoring::NAME;
 use crate::monitoring::objects::{list, text};

@@ -5,10 +5,11 @@ use serde_json::{Value, json};
 use zke_e2e::backups::on_claim;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
-use zke_e2e::kubectl::{condition, wait_for};
+use zke_e2e::kubectl::condition;
 use zke_e2e::network::NODES;
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
+use zke_kit::wait::wait_for;
 
 use crate::monitoring::NAME;
 use crate::monitoring::alerts::Alerts;

@@ -7,13 +7,13 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use zke_e2e::ensemble::READY_LIMIT;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::packages::install_without_services;
 use zke_e2e::scenario::Scenario;
 use zke_kit::ports::free_ports;
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 use crate::monitoring::objects::{list, text};
 

@@ -8,11 +8,11 @@ use serde_json::Value;
 use zke_e2e::cluster::Cluster;
 use zke_e2e::ensemble::READY_LIMIT;
 use zke_e2e::inside::LOCAL;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::network::{NODES, NodeNumber};
 use zke_e2e::scenario::Scenario;
 use zke_e2e::{cgroup, document};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
 use crate::pods::{ask, wait_for_answer};
 

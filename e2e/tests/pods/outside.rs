@@ -6,12 +6,12 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::java::Java;
 use zke_kit::process::Running;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]

@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
+use zke_kit::wait::wait_for;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]

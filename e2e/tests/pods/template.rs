@@ -3,10 +3,10 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_e2e::{clients, document};
 use zke_kit::program::Program;
+use zke_kit::wait::wait_for;
 
 use crate::pods::wait_for_answer;
 

@@ -4,10 +4,10 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::clients::{PYTHON, java_image};
 use zke_e2e::ensemble::READY_LIMIT;
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::java::Java;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 use crate::pravega::{NAME, delete_all, follow, wait_until_ready, with_controller};
 

@@ -6,13 +6,13 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::document::{read, run_commands, typed};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::network::HOST;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{commands, section};
 use zke_kit::packages::install_programs;
 use zke_kit::progress::Progress;
 use zke_kit::stores::{ACCESS_KEY, BUCKET, SECRET_KEY, Store};
+use zke_kit::wait::wait_for;
 
 use crate::restore::{backup, expect, restore, text, zke};
 

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
+use zke_kit::wait::wait_for;
 
 pub struct Reader {
     _client: Running,

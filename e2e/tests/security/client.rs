@@ -7,12 +7,12 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
-use zke_e2e::kubectl::wait_for;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{blocks, section};
 use zke_kit::java::Java;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 
 /// A copy of a Secret, as a pod would mount it.
 pub struct Mounted(PathBuf);

@@ -19,4 +19,5 @@ pub mod progress;
 pub mod python;
 pub mod server;
 pub mod stores;
+pub mod wait;
 pub mod zookeeper;

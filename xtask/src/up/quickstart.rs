@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
-use zke_e2e::kubectl::{Kubectl, condition, wait_for};
+use zke_e2e::kubectl::{Kubectl, condition};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step};
+use zke_kit::wait::wait_for;
 
 pub const OPERATOR_NAMESPACE: &str = "zke-system";
 pub const RELEASE: &str = "zke-operator";
