@@ -23,11 +23,13 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::ensure;
 use bytes::Bytes;
 use serde_json::Value;
 use tempfile::TempDir;
+use zke_kit::wait::wait_for;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{Acl, ConnectRequest, ErrorCode, Id, OpCode, Request, Response, SessionId, Stat, Zxid, perms};
 
@@ -338,16 +340,13 @@ fn a_caller_that_disconnects_during_a_backup_does_not_harm_the_member() {
         client.call(raw::set("/large-0", "still served")).unwrap();
     }
     // The member removes its temporary file when it detects that the caller has disconnected.
-    let begun = Instant::now();
-    loop {
+    wait_for("the removal of the file", Duration::from_secs(30), || {
         let left = fs::read_dir(temp.path().join("data")).unwrap().map(|entry| entry.unwrap().file_name());
         let left: Vec<_> = left.filter(|name| name.to_string_lossy().starts_with("snapshot-")).collect();
-        if left.is_empty() {
-            break;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(30), "{left:?}");
-        thread::sleep(Duration::from_millis(20));
-    }
+        ensure!(left.is_empty(), "{left:?}");
+        Ok(Some(()))
+    })
+    .unwrap();
     let (socket, archives) = (server.socket(), temp.path().join("archives"));
     let unfinished = begin();
     let last = thread::spawn(move || backup(&socket, "last", &archives));

@@ -22,13 +22,17 @@ mod transfer;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use zke_kit::ports::free_ports;
+use zke_kit::wait::{wait_for, wait_until};
 use zke_test_client::raw::{self, Raw, same_session};
 use zke_wire::{ConnectRequest, ErrorCode, FrameDecoder, OpCode, Request, Response};
 
 use crate::ensemble::Members;
 use crate::fetch::get;
-use reconfig::wait_until;
+
+/// Time limit for a change in the ensemble.
+const LIMIT: Duration = Duration::from_secs(30);
 
 fn sync() -> Request {
     Request::Sync { path: "/".to_owned() }
@@ -195,10 +199,8 @@ fn a_single_server_whose_disk_hangs_is_not_ready_until_its_writes_complete() {
     assert_eq!(probe("/livez").0, 200);
     assert!(thaw.wait().unwrap().success());
     assert_eq!(client.reply(OpCode::SetData).0.err, None);
-    while probe("/readyz").0 != 200 {
-        assert!(asked.elapsed() < Duration::from_secs(30), "it does not become ready again");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("it is ready again", LIMIT.saturating_sub(asked.elapsed()), || probe("/readyz").0 == 200)
+        .unwrap();
 }
 
 /// The leader tries to reach an absent member eighteen times a second.
@@ -213,7 +215,10 @@ fn an_unreachable_member_and_its_return_are_each_logged_once() {
     };
     members[away].kill().unwrap();
     std::thread::sleep(Duration::from_secs(2));
-    wait_until("the absence is logged", || log(&members).iter().any(|line| line.contains("cannot reach")));
+    wait_until("the absence is logged", LIMIT, || {
+        log(&members).iter().any(|line| line.contains("cannot reach"))
+    })
+    .unwrap();
     let said = log(&members);
     let name = format!("server.{}", away + 1);
     let warnings: Vec<_> =
@@ -225,7 +230,7 @@ fn an_unreachable_member_and_its_return_are_each_logged_once() {
     members[away].launch().unwrap();
     members[away].wait_serving().unwrap();
     let is_back = |line: &str| line.contains("reached a member again") && line.contains(&name);
-    wait_until("the return is logged", || log(&members).iter().any(|line| is_back(line)));
+    wait_until("the return is logged", LIMIT, || log(&members).iter().any(|line| is_back(line))).unwrap();
     let said = log(&members);
     assert_eq!(said.iter().filter(|line| is_back(line)).count(), 1, "{said:#?}");
 }
@@ -236,16 +241,13 @@ fn a_dead_follower_of_an_idle_ensemble_is_not_in_sync() {
     let mut members = Members::start();
     let leader = members.leader().unwrap();
     let wait_for_followers = |members: &Members, count: u32| {
-        let begun = Instant::now();
         let lines = [format!("zk_learners\t{count}\n"), format!("zk_synced_followers\t{count}\n")];
-        loop {
+        wait_for("the followers", Duration::from_secs(20), || {
             let figures = members[leader].say("mntr");
-            if lines.iter().all(|line| figures.contains(line)) {
-                return;
-            }
-            assert!(begun.elapsed() < Duration::from_secs(20), "{figures}");
-            std::thread::sleep(Duration::from_millis(200));
-        }
+            ensure!(lines.iter().all(|line| figures.contains(line)), "{figures}");
+            Ok(Some(()))
+        })
+        .unwrap();
     };
     wait_for_followers(&members, 2);
     members[(leader + 1) % 3].kill().unwrap();

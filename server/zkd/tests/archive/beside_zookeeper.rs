@@ -1,8 +1,10 @@
 //! Blank servers whose file lists a running Apache ZooKeeper: `cargo xtask migration`.
 
 use std::net::TcpStream;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use zke_kit::wait::wait_until;
 
 use crate::archive::program::turn;
 use crate::archive::zookeeper::{OLD_JARS, command};
@@ -16,11 +18,10 @@ fn blank_servers_create_no_ensemble_beside_zookeeper_nor_after_it_has_stopped() 
     members[2].command = command(OLD_JARS, "");
     members[2].launch().unwrap();
     let election_port: u16 = members.lines[2].split(':').nth(2).unwrap().parse().unwrap();
-    let begun = Instant::now();
-    while TcpStream::connect(("127.0.0.1", election_port)).is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(120), "{}", members[2].last_log_lines());
-        sleep(Duration::from_millis(100));
-    }
+    let listens = || TcpStream::connect(("127.0.0.1", election_port)).is_ok();
+    wait_until("ZooKeeper listens", Duration::from_secs(120), listens)
+        .with_context(|| members[2].last_log_lines())
+        .unwrap();
     (0..2).for_each(|member| members[member].launch().unwrap());
     members[0].wait_logged("is a running Apache ZooKeeper", 1).unwrap();
     members[2].kill().unwrap();

@@ -2,12 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::ensure;
 use bytes::BytesMut;
 use tempfile::TempDir;
 use zke_admin::v1::{self as api, DiskState, StatusResponse};
 use zke_kit::server::Server;
+use zke_kit::wait::wait_for;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ConnectRequest, OpCode, Response, SessionId, Zxid};
 
@@ -43,14 +45,12 @@ impl Pod {
 
     #[track_caller]
     fn wait(&self, is_reached: impl Fn(&StatusResponse) -> bool) -> StatusResponse {
-        let begun = Instant::now();
-        loop {
-            match call!(self, status, api::StatusRequest {}) {
-                Ok(status) if is_reached(status.get_ref()) => return status.into_inner(),
-                other => assert!(begun.elapsed() < Duration::from_secs(30), "{other:?}"),
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
+        wait_for("a status", Duration::from_secs(30), || {
+            let status = call!(self, status, api::StatusRequest {})?.into_inner();
+            ensure!(is_reached(&status), "{status:?}");
+            Ok(Some(status))
+        })
+        .unwrap()
     }
 
     /// Runs a command with the identity of the same name.

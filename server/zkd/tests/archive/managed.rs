@@ -3,8 +3,9 @@
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::Context as _;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType,
 };
@@ -16,6 +17,7 @@ use zke_admin::v1::{
 };
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
+use zke_kit::wait::{wait_for, wait_until};
 use zke_net::tls::{ClientIdentity, connect};
 use zke_test_client::raw::{self, Raw};
 
@@ -100,16 +102,10 @@ impl Operator {
         let read = |name: &str| fs::read(tls_dir.join(name)).unwrap();
         let identity = ClientIdentity::load(&read("ca.crt"), &read("tls.crt"), &read("tls.key")).unwrap();
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let begun = Instant::now();
-        let channel = runtime.block_on(async {
-            loop {
-                match connect(address, member, &identity).await {
-                    Ok(channel) => return channel,
-                    Err(error) => assert!(begun.elapsed() < Duration::from_secs(30), "{error}"),
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        });
+        let channel = wait_for("the admin port", Duration::from_secs(30), || {
+            Ok(Some(runtime.block_on(connect(address, member, &identity))?))
+        })
+        .unwrap();
         Operator { runtime, member: AdminClient::new(channel) }
     }
 
@@ -274,11 +270,9 @@ fn expect_damaged_snapshot_to_be_set_aside(mut server: Server, connect: impl Fn(
     );
     // The process may restart before it answers.
     let answer = operator.set_aside(0);
-    let begun = Instant::now();
-    while snapshot.exists() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "{answer:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("the snapshot is set aside", Duration::from_secs(30), || !snapshot.exists())
+        .with_context(|| format!("{answer:?}"))
+        .unwrap();
     assert_eq!(connect().status().disk_state(), DiskState::Blank);
 }
 
@@ -296,11 +290,10 @@ fn a_member_whose_state_differed_reports_this_in_its_metrics_after_the_restart()
     let lines = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n");
     server.edit(|text| text.replace("admin.enableServer=false\n", &lines)).unwrap();
     server.launch().unwrap();
-    let (http, begun) = (SocketAddr::from(([127, 0, 0, 1], port)), Instant::now());
-    while TcpStream::connect(http).is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "{}", server.last_log_lines());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let http = SocketAddr::from(([127, 0, 0, 1], port));
+    wait_until("the HTTP port is open", Duration::from_secs(30), || TcpStream::connect(http).is_ok())
+        .with_context(|| server.last_log_lines())
+        .unwrap();
     let (status, metrics) = get(http, "/metrics");
     let samples: Vec<_> = metrics.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!((status, samples), (200, vec!["zkd_serving 0", "zkd_diverged 1"]));

@@ -1,9 +1,9 @@
 //! The identities that a write uses after its connection has authenticated.
 
-use std::thread::sleep;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw, same_session};
 use zke_tree::{Command, WriteOp};
 use zke_wire::{Acl, ErrorCode, Id, Request, perms, xid};
@@ -93,9 +93,10 @@ fn skip_acl_opens_every_node() {
 fn a_write_uses_only_the_identities_authenticated_before_it_was_sent() {
     let server = Server::start();
     let ensemble = &server.clients.member;
-    while !ensemble.state().read().keeps_identities() {
-        sleep(Duration::from_millis(10));
-    }
+    wait_until("the apply level rises", Duration::from_secs(60), || {
+        ensemble.state().read().keeps_identities()
+    })
+    .unwrap();
     let (mut client, granted) = Raw::connect(server.address);
     let ann = (xid::AUTH, raw::auth("digest", "ann:a"));
     let bob = (xid::AUTH, raw::auth("digest", "bob:b"));
@@ -153,9 +154,7 @@ fn the_key_scheme_grants_access_to_clients_with_a_multiple_of_the_key() {
 fn identities_are_removed_from_the_state_when_their_connection_closes() {
     let server = Server::start();
     let state = server.clients.member.state();
-    while !state.read().keeps_identities() {
-        sleep(Duration::from_millis(10));
-    }
+    wait_until("the apply level rises", Duration::from_secs(60), || state.read().keeps_identities()).unwrap();
     let (mut client, granted) = Raw::connect(server.address);
     for user in 0..20 {
         client.call(raw::auth("digest", &format!("{user}:a"))).unwrap();
@@ -170,7 +169,5 @@ fn identities_are_removed_from_the_state_when_their_connection_closes() {
     };
     assert_eq!(kept(), 21);
     drop(client);
-    while kept() > 0 {
-        sleep(Duration::from_millis(10));
-    }
+    wait_until("the identities are removed", Duration::from_secs(60), || kept() == 0).unwrap();
 }

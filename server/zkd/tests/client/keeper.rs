@@ -1,8 +1,8 @@
 //! The extensions of ClickHouse Keeper: `keeperExtensions=true`.
 
-use std::thread::sleep;
 use std::time::Duration;
 
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::keeper::ListFilter;
 use zke_wire::{Acl, ErrorCode, EventKind, Id, MultiResult, OpCode, Request, Response, perms};
@@ -14,13 +14,10 @@ const FLAGS: &str = "/keeper/feature_flags";
 /// Returns a server that announces the extensions.
 pub fn start(properties: &[(&str, &str)]) -> Server {
     let server = Server::start_with(&[properties, &[("zookeeper.keeperExtensions", "true")]].concat());
-    for _ in 0..3_000 {
-        if server.clients.member.state().read().apply_level() >= zke_tree::KEEPER_LEVEL {
-            return server;
-        }
-        sleep(Duration::from_millis(10));
-    }
-    panic!("the apply level does not rise");
+    let level = || server.clients.member.state().read().apply_level();
+    wait_until("the apply level rises", Duration::from_secs(30), || level() >= zke_tree::KEEPER_LEVEL)
+        .unwrap();
+    server
 }
 
 fn results(client: &mut Raw, request: Request) -> Vec<MultiResult> {

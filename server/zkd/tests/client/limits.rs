@@ -1,9 +1,10 @@
 //! Limits on connections: which ones are refused.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use zke_front::admission::limits::Resource;
+use zke_kit::wait::wait_for;
 use zke_test_client::raw::{self, Raw};
 
 use crate::client::server::Server;
@@ -74,18 +75,14 @@ fn a_long_request_that_gets_no_memory_is_counted_as_rejected() {
 
 /// Connects with retries, because the slot of a closed connection is released with a short delay.
 fn connect_soon(server: &Server) -> (Raw, zke_wire::ConnectResponse) {
-    let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(5) {
+    wait_for("a free place", Duration::from_secs(5), || {
         let mut raw = Raw::dial(server.address);
         let mut out = BytesMut::new();
         raw::new_session().encode(&mut out);
-        if raw.try_write(&out)
-            && let Some(frame) = raw.try_frame()
-        {
-            return (raw, zke_wire::ConnectResponse::decode(frame).unwrap());
-        }
-    }
-    panic!("no place became free");
+        let frame = if raw.try_write(&out) { raw.try_frame() } else { None };
+        Ok(frame.map(|frame| (raw, zke_wire::ConnectResponse::decode(frame).unwrap())))
+    })
+    .unwrap()
 }
 
 #[test]

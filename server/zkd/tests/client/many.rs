@@ -2,8 +2,10 @@
 //! notice.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use zke_front::admission::limits::Resource;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::EventKind::{NodeChildrenChanged, NodeDataChanged};
 use zke_wire::{Acl, Id, OpCode, Request, Response, WatcherEvent, perms};
@@ -62,11 +64,8 @@ fn all_events_of_a_large_request_come_once_in_order_and_before_any_answer() {
     }
     assert_eq!(writer.reply(OpCode::SetData).0.xid, 9);
     drop((writer, watchers));
-    let all_given_back = (0..100).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(20));
-        server.clients.hub.accounts.pool(Resource::Replies).used() == 0
-    });
-    assert!(all_given_back, "the memory of unwritten messages is still counted");
+    let used = || server.clients.hub.accounts.pool(Resource::Replies).used();
+    wait_until("unwritten messages are no longer counted", Duration::from_secs(2), || used() == 0).unwrap();
 }
 
 #[test]

@@ -1,5 +1,8 @@
 //! Frames, the handshake, and refused requests.
 
+use std::time::Duration;
+
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, Id, OpCode, Request, Response, Zxid, perms};
 
@@ -40,7 +43,7 @@ fn a_request_may_come_in_pieces_and_several_may_come_in_one() {
     pieces.extend(bytes("00000008fffffffe0000000b"));
     for piece in pieces.chunks(7) {
         raw.write(piece);
-        std::thread::sleep(std::time::Duration::from_millis(2));
+        std::thread::sleep(Duration::from_millis(2));
     }
     assert_eq!(raw.frame().len(), 37);
     let (header, _) = raw.reply(OpCode::Ping);
@@ -128,13 +131,12 @@ fn max_client_cnxns_limits_the_connections_of_one_address() {
     assert!(Raw::dial(server.address).hung_up());
     drop(held);
     // The server notices a little later that the connections are closed.
-    let again = (0..100).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(20));
+    wait_until("a connection is accepted", Duration::from_secs(2), || {
         let mut raw = Raw::dial(server.address);
         raw.write(b"srvr");
         !raw.rest().is_empty()
-    });
-    assert!(again);
+    })
+    .unwrap();
 }
 
 #[test]

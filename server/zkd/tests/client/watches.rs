@@ -1,5 +1,8 @@
 //! Watches: which events are sent, how often, and that they arrive before the reply that shows the change.
 
+use std::time::Duration;
+
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::EventKind::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
 use zke_wire::{Acl, ErrorCode, EventKind, Id, OpCode, Request, Response, WatcherEvent, Zxid, perms};
@@ -189,11 +192,10 @@ fn watches_are_removed_when_their_connection_closes() {
     let mut again = Raw::dial(server.address);
     again.ask_session(&same_session(&granted));
     assert!(client.hung_up());
-    let gone = (0..200).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(5));
+    wait_until("no watch is left", Duration::from_secs(1), || {
         server.clients.hub.watches.lock().watches() == 0
-    });
-    assert!(gone);
+    })
+    .unwrap();
     again.call(raw::create("/x", "", 0)).unwrap();
     assert_eq!(Raw::dial(server.address).ask_session(&new_session()).timeout_ms, 10_000);
 }
@@ -286,9 +288,8 @@ fn set_watches_2_also_sets_persistent_watches_without_sending_their_missed_event
         assert_eq!(again.event().1, changed(path));
     }
     drop(again);
-    let gone = (0..100).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(20));
+    wait_until("no watch is left", Duration::from_secs(2), || {
         server.clients.hub.watches.lock().watches() == 0
-    });
-    assert!(gone);
+    })
+    .unwrap();
 }

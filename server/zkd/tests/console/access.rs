@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use socket2::Socket;
 use zke_kit::ports::free_ports;
+use zke_kit::server::SERVE_LIMIT;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{create, get};
 use zke_wire::ErrorCode;
 
-use crate::console::scene::{Scene, protected, wait};
+use crate::console::scene::{Scene, protected};
 use crate::console::web::Web;
 
 /// Every page that shows something about the node `/a`.
@@ -84,7 +86,10 @@ fn acls_decide_what_a_login_sees() {
     al.post("/console/logout", "").is(303);
     let swapped = web.logged_in("digest", "my-password", "al");
     swapped.post("/console/tree/create", "path=/&name=b&acl=world:anyone:r").is(303);
-    wait("the change in the log", || scene.servers[0].log().contains("changed in the console"));
+    wait_until("the change in the log", SERVE_LIMIT, || {
+        scene.servers[0].log().contains("changed in the console")
+    })
+    .unwrap();
     assert!(!scene.servers[0].log().contains("my-password"));
     al.get("/console/tree?path=/a").is(403);
 }
@@ -96,12 +101,18 @@ fn the_console_enforces_the_required_scheme_and_a_password_change_ends_the_login
     expect_closed(&web, "Login needed");
     web.post("/console/login", "scheme=digest&user=super&password=secret").is(403);
     web.post("/console/login", "scheme=sasl&user=kafka&password=wrong").is(403).has("wrong password");
-    wait("the refusal in the log", || scene.servers[0].log().contains("unknown user or wrong password"));
+    wait_until("the refusal in the log", SERVE_LIMIT, || {
+        scene.servers[0].log().contains("unknown user or wrong password")
+    })
+    .unwrap();
     let kafka = web.logged_in("sasl", "kafka", "first");
     kafka.post("/console/tree/create", "path=/&name=a&acl=auth::r").is(303);
     kafka.get("/console/tree/acl?path=/a").is(200).has("sasl:kafka:r\n");
     scene.set_sasl_password("second");
-    wait("the end of the login", || kafka.get("/console/tree").body.contains("Login needed"));
+    wait_until("the end of the login", SERVE_LIMIT, || {
+        kafka.get("/console/tree").body.contains("Login needed")
+    })
+    .unwrap();
 }
 
 #[test]
@@ -113,7 +124,10 @@ fn the_login_of_a_revoked_user_ends() {
     let al = scene.web(0).logged_in("digest", "al", "pass");
     al.get("/console/tree?path=/a").has("hidden data");
     std::fs::write(&users, "{}").unwrap();
-    wait("the end of the login", || al.get("/console/tree?path=/a").body.contains("No permission"));
+    wait_until("the end of the login", SERVE_LIMIT, || {
+        al.get("/console/tree?path=/a").body.contains("No permission")
+    })
+    .unwrap();
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! The limits of changes and searches.
 
+use zke_kit::server::SERVE_LIMIT;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{create, delete, get, set};
 use zke_wire::{ErrorCode, Request};
 
-use crate::console::scene::{Scene, fill, wait};
+use crate::console::scene::{Scene, fill};
 use crate::console::web::between;
 
 #[test]
@@ -31,7 +33,7 @@ fn a_deletion_takes_exactly_the_confirmed_nodes_or_none() {
     web.post(page, &form("a")).is(303);
     assert_eq!(client.call(Request::Exists { path: "/a".to_owned(), watch: false }), Err(ErrorCode::NoNode));
     let is_audited = |line: &str| line.contains("operation=setAcl") && line.contains("bo");
-    wait("the audit log", || scene.servers[0].log().lines().any(is_audited));
+    wait_until("the audit log", SERVE_LIMIT, || scene.servers[0].log().lines().any(is_audited)).unwrap();
     assert!(scene.servers[0].say("mntr").contains("zk_global_sessions\t1\n"), "a session was left open");
 }
 

@@ -2,14 +2,13 @@
 
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use zke_client::new_session;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::ports::free_ports;
 use zke_kit::server::{SERVE_LIMIT, zkd};
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{Raw, auth, create};
 use zke_wire::{Acl, Id, Request, perms};
 
@@ -58,7 +57,7 @@ impl Scene {
     /// Waits until the HTTP port of a member is open, and returns it.
     pub fn port(&self, member: usize) -> u16 {
         let port = self.ports[member];
-        wait("the HTTP port", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        wait_until("the HTTP port", SERVE_LIMIT, || TcpStream::connect(("127.0.0.1", port)).is_ok()).unwrap();
         port
     }
 
@@ -83,13 +82,5 @@ pub fn fill(client: &mut Raw, parent: &str, thousands: usize, flags: i32) {
     for thousand in 0..thousands {
         let ops = (0..1_000).map(|n| create(&format!("{parent}/item-{thousand:03}{n:03}"), "waiting", flags));
         client.call(Request::Multi { ops: ops.collect() }).unwrap();
-    }
-}
-
-pub fn wait(what: &str, mut is_there: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_there() {
-        assert!(begun.elapsed() < SERVE_LIMIT, "waited too long for {what}");
-        sleep(Duration::from_millis(100));
     }
 }

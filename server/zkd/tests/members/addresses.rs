@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use tempfile::TempDir;
 use zke_kit::build::zkd_or;
 use zke_kit::ensemble::Ensemble;
@@ -12,6 +12,7 @@ use zke_kit::ports::free_ports;
 use zke_kit::process::isolated;
 use zke_kit::program::Program;
 use zke_kit::server::{self, Server};
+use zke_kit::wait::{wait_for, wait_until};
 use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
@@ -39,20 +40,19 @@ fn moved_servers_reconnect_using_their_config_files_and_extra_lines_are_only_log
     let (mut client, _) = Raw::connect(members.client(1));
     assert_eq!(raw::data_of(client.call(raw::get("/kept"))).0, "data");
     let begun = Instant::now();
-    while !(0..3).all(|member| members[member].log().contains("server.9 is only in the file")) {
-        assert!(begun.elapsed() < Duration::from_secs(20), "nobody is told of the extra line");
-        sleep(Duration::from_millis(50));
-    }
+    let left = || Duration::from_secs(20).saturating_sub(begun.elapsed());
+    wait_until("all members report the extra line", left(), || {
+        (0..3).all(|member| members[member].log().contains("server.9 is only in the file"))
+    })
+    .unwrap();
     // Clients read the current addresses of the servers.
-    loop {
+    let configuration = wait_for("the new addresses", left(), || {
         let configuration = raw::data_of(client.call(raw::get("/zookeeper/config"))).0;
-        if !peers.iter().any(|peer| configuration.contains(peer)) {
-            assert!(!configuration.contains("server.9"), "{configuration}");
-            return;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(20), "{configuration}");
-        sleep(Duration::from_millis(50));
-    }
+        ensure!(!peers.iter().any(|peer| configuration.contains(peer)), "{configuration}");
+        Ok(Some(configuration))
+    })
+    .unwrap();
+    assert!(!configuration.contains("server.9"), "{configuration}");
 }
 
 const ISOLATED: &str = "ZKE_TEST_IS_ISOLATED";

@@ -1,7 +1,8 @@
 //! The audit log of real processes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use zke_kit::wait::wait_for;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, Request};
 
@@ -9,8 +10,7 @@ use crate::ensemble::Members;
 
 /// Waits for lines with `text` in the logs of all members, and returns them.
 fn lines(members: &Members, text: &str) -> Vec<String> {
-    let begun = Instant::now();
-    loop {
+    wait_for(text, Duration::from_secs(5), || {
         let logs: Vec<String> = (0..3).map(|member| members[member].log()).collect();
         let found: Vec<String> = logs
             .iter()
@@ -18,11 +18,9 @@ fn lines(members: &Members, text: &str) -> Vec<String> {
             .filter(|line| line.contains(text))
             .map(str::to_owned)
             .collect();
-        if !found.is_empty() || begun.elapsed() > Duration::from_secs(5) {
-            return found;
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        Ok((!found.is_empty()).then_some(found))
+    })
+    .unwrap_or_default()
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use std::fs;
 
 use zke_kit::server::Server;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
-use crate::members::reconfig::wait_until;
+use crate::members::LIMIT;
 
 /// Runs a stopped server without its `server.N` lines and with `extra` lines. Then stops it and restores its file.
 fn run_alone<T>(server: &mut Server, extra: &str, work: impl FnOnce(&mut Raw) -> T) -> T {
@@ -26,7 +27,7 @@ fn without_servers(file: &str) -> String {
 fn launch_until(server: &mut Server, logged: &str) {
     let before = server.log().matches(logged).count();
     server.launch().unwrap();
-    wait_until(logged, || server.log().matches(logged).count() > before);
+    wait_until(logged, LIMIT, || server.log().matches(logged).count() > before).unwrap();
 }
 
 fn read(client: &mut Raw, path: &str) -> String {
@@ -91,7 +92,8 @@ fn the_disk_of_an_ensemble_of_one_becomes_a_standalone_disk_and_then_does_not_se
     run_alone(&mut members[0], "", |client| client.call(raw::create("/kept", "data", 0)).unwrap());
     let ensemble_of_one = format!("standaloneEnabled=false\n{}", members.lines[0]);
     run_alone(&mut members[0], &ensemble_of_one, |client| {
-        wait_until("there is a configuration", || !read(client, "/zookeeper/config").is_empty());
+        wait_until("there is a configuration", LIMIT, || !read(client, "/zookeeper/config").is_empty())
+            .unwrap();
     });
     let found = run_alone(&mut members[0], "", |client| {
         ["/kept", "/zookeeper/config"].map(|path| read(client, path))

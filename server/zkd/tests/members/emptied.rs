@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
-use crate::members::reconfig::wait_until;
+use crate::members::LIMIT;
 use crate::members::sync;
 
 /// With these lines, a majority waits half a second for missing servers.
@@ -43,7 +44,7 @@ fn an_emptied_server_is_healthy_only_when_the_next_one_can_be_stopped() {
     members[0].lose_disk(1).unwrap();
     members[0].launch().unwrap();
     members[0].wait_logged("this participant gets its vote", 1).unwrap();
-    wait_until("it is healthy", || is_healthy(&members[0]));
+    wait_until("it is healthy", LIMIT, || is_healthy(&members[0])).unwrap();
     let follower = if members[1].leads() { 2 } else { 1 };
     members[follower].kill().unwrap();
     expect_node(&mut members[0]);
@@ -60,7 +61,7 @@ fn a_second_server_with_the_same_myid_is_reported_and_displaces_nobody() {
     twin.configure(&format!("{}\nserver.3=127.0.0.1:{peers}:1", members.lines[..2].join("\n"))).unwrap();
     twin.launch().unwrap();
     let reports = |server: &Server| server.log().contains("two running servers have the same myid: server.3");
-    wait_until("the leader reports it", || members.iter().any(reports));
+    wait_until("the leader reports it", LIMIT, || members.iter().any(reports)).unwrap();
     assert_eq!(twin.mode(), None);
     expect_node(&mut members[2]);
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rcgen::{CertificateParams, KeyPair};
@@ -15,6 +15,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
 use zke_consensus::transport::peer::Transport as _;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
@@ -55,11 +56,8 @@ fn members_with_tls_refuse_plain_text_and_untrusted_peers() {
     assert!(members[outsider].terminate().unwrap().success());
     members[outsider].edit(|text| text.replace(&lines("member"), &lines("stranger"))).unwrap();
     members[outsider].launch().unwrap();
-    let begun = Instant::now();
-    while members[outsider].say("srvr").is_empty() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "it does not start");
-        sleep(Duration::from_millis(50));
-    }
+    wait_until("the outsider starts", Duration::from_secs(30), || !members[outsider].say("srvr").is_empty())
+        .unwrap();
     sleep(Duration::from_secs(2));
     assert!(!members[outsider].say("srvr").contains("Mode: "), "it was let in");
     members[outsider].kill().unwrap();

@@ -9,8 +9,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use zke_kit::ports::free_ports;
 use zke_kit::server::{self, Server};
+use zke_kit::wait::wait_until;
 
-use crate::members::reconfig::wait_until;
+use crate::members::LIMIT;
 
 /// Configures a server that `script` starts in a shell. `$0` is the path of a file `own` in `dir`.
 fn server_in_shell(dir: &TempDir, script: &str, settings: &str) -> Server {
@@ -36,7 +37,7 @@ fn files_can_still_be_opened_when_all_ports_are_full() {
     server.wait_serving().unwrap();
     let open = || fs::read_dir(format!("/proc/{}/fd", server.pid().unwrap())).unwrap().count();
     // Each of the two HTTP ports may use 128 more. An evicted socket stays open until its task runs.
-    wait_until("enough files are free", || open() < 960 - 2 * 128);
+    wait_until("enough files are free", LIMIT, || open() < 960 - 2 * 128).unwrap();
     assert!(open() >= 256, "{} files are open, with {} connections", open(), silent.len());
 }
 

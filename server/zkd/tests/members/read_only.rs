@@ -2,8 +2,9 @@
 
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw, new_session, same_session};
 use zke_wire::{ConnectRequest, ErrorCode, OpCode, Request, SessionId, Zxid};
 
@@ -26,13 +27,12 @@ fn is_healthy(members: &Members, member: usize) -> bool {
 }
 
 fn wait_for(members: &Members, member: usize, state: &str) {
-    let begun = Instant::now();
     // A member that was just started does not listen yet.
     let listens = || TcpStream::connect(members.client(member)).is_ok();
-    while !listens() || send_word(members, member, b"isro") != state {
-        assert!(begun.elapsed() < Duration::from_secs(20), "member {member} does not become {state}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until(&format!("member {member} is {state}"), Duration::from_secs(20), || {
+        listens() && send_word(members, member, b"isro") == state
+    })
+    .unwrap();
 }
 
 #[test]
@@ -129,11 +129,8 @@ fn without_read_only_mode_a_member_without_a_quorum_refuses_read_only_clients() 
     let mut members = Members::start();
     members[1].kill().unwrap();
     members[2].kill().unwrap();
-    let begun = Instant::now();
-    while send_word(&members, 0, b"isro") == "rw" {
-        assert!(begun.elapsed() < Duration::from_secs(20));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("it stops serving", Duration::from_secs(20), || send_word(&members, 0, b"isro") != "rw")
+        .unwrap();
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(send_word(&members, 0, b"isro"), "null");
     let mut reader = Raw::dial(members.client(0));

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use zke_kit::ensemble::server_line;
 use zke_kit::ports::free_ports;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, EventKind, OpCode, Request, Response};
 
 use crate::ensemble::Members;
+use crate::members::LIMIT;
 
 /// The super user `super:test`, as ZooKeeper's users configure it. The clients here send no pings and never reconnect,
 /// so sessions and leases are long enough for the waits and elections of a busy machine.
@@ -40,14 +42,6 @@ fn mode(members: &Members, member: usize) -> String {
     members[member].mode().unwrap_or_else(|| "none".to_owned())
 }
 
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "in vain: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 #[test]
 fn an_observer_joins_gets_a_vote_and_the_leader_leaves_and_comes_back() {
     let mut members = Members::start_configured(ENABLED);
@@ -74,23 +68,24 @@ fn an_observer_joins_gets_a_vote_and_the_leader_leaves_and_comes_back() {
     let participant = observer.replace(":observer;", ":participant;");
     let with_four = lines(client.call(reconfig(Some(&participant), None)));
     assert_eq!(with_four[3], participant);
-    wait_until("it votes", || mode(&members, 3) == "follower");
+    wait_until("it votes", LIMIT, || mode(&members, 3) == "follower").unwrap();
 
     // After the answer, the old leader may be stopped.
     let left = (leader + 1).to_string();
     assert_eq!(lines(client.call(reconfig(None, Some(&left)))).len(), 3);
     members[leader].kill().unwrap();
     client.call(raw::create("/without-the-old-leader", "", 0)).unwrap();
-    wait_until("another leads", || {
+    wait_until("another leads", LIMIT, || {
         (0..4).filter(|member| *member != leader).any(|member| members[member].leads())
-    });
+    })
+    .unwrap();
 
     // The removed server rejoins with its old data, which is set aside.
     let back = format!("{};127.0.0.1:{}", first[leader], members.client(leader).port());
     let whole = lines(client.call(reconfig(Some(&back), None)));
     assert_eq!(whole.len(), 4);
     members[leader].launch().unwrap();
-    wait_until("it votes again", || mode(&members, leader) == "follower");
+    wait_until("it votes again", LIMIT, || mode(&members, leader) == "follower").unwrap();
     let (mut again, _) = Raw::connect(members.client(leader));
     again.call(Request::Sync { path: "/".into() }).unwrap();
     again.call(raw::get("/without-the-old-leader")).unwrap();
@@ -104,9 +99,10 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
     members[0].edit(|_| first.clone()).unwrap();
     members[0].start().unwrap();
     let mut client = client(&members, 0);
-    wait_until("there is a configuration", || {
+    wait_until("there is a configuration", LIMIT, || {
         !raw::data_of(client.call(raw::get("/zookeeper/config"))).0.is_empty()
-    });
+    })
+    .unwrap();
     // In ZooKeeper, SIGQUIT prints a thread dump. It must not stop zkd.
     members[0].signal(Signal::QUIT).unwrap();
     let observer = members.start_fourth(ENABLED, "observer");
@@ -148,19 +144,22 @@ fn a_removed_server_that_is_added_again_creates_no_other_ensemble() {
     members[0].start().unwrap();
     let mut old_client = client(&members, 0);
     old_client.call(raw::create("/before", "data", 0)).unwrap();
-    wait_until("there is a configuration", || {
+    wait_until("there is a configuration", LIMIT, || {
         !raw::data_of(old_client.call(raw::get("/zookeeper/config"))).0.is_empty()
-    });
+    })
+    .unwrap();
     let other = members.start_fourth(&settings, "participant");
     old_client.call(reconfig(Some(&other), None)).unwrap();
-    wait_until("the other server votes", || mode(&members, 1) == "follower");
+    wait_until("the other server votes", LIMIT, || mode(&members, 1) == "follower").unwrap();
     let mut other_client = client(&members, 1);
     other_client.call(reconfig(None, Some("1"))).unwrap();
-    wait_until("the first server is retired", || members[0].log().contains("this disk was retired"));
+    wait_until("the first server is retired", LIMIT, || members[0].log().contains("this disk was retired"))
+        .unwrap();
 
     // An observer is not waited for.
     other_client.call(reconfig(Some(&first.replace(":participant;", ":observer;")), None)).unwrap();
-    wait_until("it restarts", || members[0].log().contains("renaming the files of a former member"));
+    wait_until("it restarts", LIMIT, || members[0].log().contains("renaming the files of a former member"))
+        .unwrap();
     members[0].wait_serving().unwrap();
     let mut again = client(&members, 0);
     again.call(raw::get("/before")).expect("it has the data of its ensemble");
@@ -187,7 +186,10 @@ fn a_refused_reconfig_changes_nothing_and_a_server_that_never_started_can_be_rem
 
     // A super user can change the text that clients read, but not the ensemble. The next reconfig writes the list
     // again.
-    wait_until("every member supports it", || client.call(raw::set("/zookeeper/config", "hello")).is_ok());
+    wait_until("every member supports it", LIMIT, || {
+        client.call(raw::set("/zookeeper/config", "hello")).is_ok()
+    })
+    .unwrap();
     assert_eq!(anyone.call(raw::set("/zookeeper/config", "hello")), Err(ErrorCode::NoAuth));
     // Wait longer than the leader needs to react to a change.
     std::thread::sleep(Duration::from_secs(1));
@@ -206,7 +208,7 @@ fn a_client_that_removes_its_own_server_gets_the_answer() {
     let mut client = client(&members, leader);
     client.call(raw::create("/before", "", 0)).unwrap();
     assert_eq!(lines(client.call(reconfig(None, Some(&(leader + 1).to_string())))).len(), 2);
-    wait_until("the removed server closes the connection", || client.hung_up());
+    wait_until("the removed server closes the connection", LIMIT, || client.hung_up()).unwrap();
 }
 
 /// Tests the server with the lowest number, which begins new ensembles, and one other server.
@@ -223,7 +225,7 @@ fn a_server_that_lost_its_disk_logs_the_reconfig_steps_to_rejoin() {
         members[lost].lose_disk(lost + 1).unwrap();
         members[lost].launch().unwrap();
         let remove = format!("reconfig -remove {}", lost + 1);
-        wait_until("its log says what to do", || members[lost].log().contains(&remove));
+        wait_until("its log says what to do", LIMIT, || members[lost].log().contains(&remove)).unwrap();
         assert_eq!(mode(&members, lost), "none");
 
         client.call(reconfig(None, Some(&(lost + 1).to_string()))).unwrap();
@@ -239,14 +241,18 @@ fn a_server_moves_to_the_ports_of_its_new_line_and_keeps_its_clients() {
     let mut members = Members::start_configured(ENABLED);
     let mut old_client = client(&members, 0);
     let old_address = members.client(0);
-    wait_until("there is a configuration", || {
+    wait_until("there is a configuration", LIMIT, || {
         !raw::data_of(old_client.call(raw::get("/zookeeper/config"))).0.is_empty()
-    });
+    })
+    .unwrap();
     let ports @ [peers, _, clients] = <[u16; 3]>::try_from(free_ports(3).unwrap()).unwrap();
     let occupied = TcpListener::bind(("127.0.0.1", clients)).unwrap();
     old_client.call(raw::create("/before", "", 0)).unwrap();
     old_client.call(reconfig(Some(&server_line(1, ports)), None)).unwrap();
-    wait_until("it reports the occupied port", || members[0].log().contains("cannot listen for clients"));
+    wait_until("it reports the occupied port", LIMIT, || {
+        members[0].log().contains("cannot listen for clients")
+    })
+    .unwrap();
     TcpStream::connect(old_address).expect_err("the old port is closed");
     old_client.call(raw::create("/after", "", 0)).unwrap();
 
@@ -259,7 +265,7 @@ fn a_server_moves_to_the_ports_of_its_new_line_and_keeps_its_clients() {
     // The quorum needs the moved server, and the other one has the new address in its file.
     let old_peers = members.peer(0).address;
     members[1].edit(|text| text.replace(&old_peers, &format!("127.0.0.1:{peers}"))).unwrap();
-    wait_until("members can connect", || TcpStream::connect(("127.0.0.1", peers)).is_ok());
+    wait_until("members can connect", LIMIT, || TcpStream::connect(("127.0.0.1", peers)).is_ok()).unwrap();
     members[2].kill().unwrap();
     members[1].kill().unwrap();
     members[1].start().unwrap();

@@ -4,9 +4,11 @@ use std::fs;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::Context as _;
 use rustix::process::Signal;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::Request;
 
@@ -41,15 +43,11 @@ fn a_snapshot_transfer_resumes_after_the_receiver_is_killed() {
     for node in 0..SNAPSHOT_ENTRIES {
         client.call(raw::create(&format!("/small-{node}"), "", 0)).unwrap();
     }
-    let begun = Instant::now();
-    while largest(members[leader].data(), "snapshot-") < (LARGE_NODES * LARGE_BYTES) as u64 {
-        assert!(
-            begun.elapsed() < Duration::from_secs(20),
-            "no snapshot was taken; {}",
-            members[leader].log()
-        );
-        sleep(Duration::from_millis(50));
-    }
+    wait_until("a snapshot is taken", Duration::from_secs(20), || {
+        largest(members[leader].data(), "snapshot-") >= (LARGE_NODES * LARGE_BYTES) as u64
+    })
+    .with_context(|| members[leader].log())
+    .unwrap();
     // Give the leader time to purge the log entries that the snapshot covers.
     sleep(Duration::from_millis(500));
 

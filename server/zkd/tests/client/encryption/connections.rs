@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustls::{StreamOwned, version};
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 
 use super::{Secure, VERSIONS, client, dial, session};
@@ -102,10 +103,10 @@ fn stalled_and_silent_handshakes_time_out() {
     let of_silent = begun.elapsed();
     assert_eq!(secure.server.metric("unsuccessful_handshake"), 1.0);
     // The socket is closed before the gauge is lowered.
-    while secure.server.metric("outstanding_tls_handshake") > 0.0 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "a handshake is still counted");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("no handshake is counted", Duration::from_secs(60).saturating_sub(of_silent), || {
+        secure.server.metric("outstanding_tls_handshake") <= 0.0
+    })
+    .unwrap();
     assert!(of_stalled > Duration::from_secs(2), "{of_stalled:?}");
     assert!(of_silent > Duration::from_secs(8), "{of_silent:?}");
 }

@@ -1,11 +1,12 @@
 //! The effect of renewed and revoked certificates on new and open connections.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{StreamOwned, version};
+use zke_kit::wait::wait_until;
 use zke_test_client::raw;
 
 use super::{Authority, Secure, client, dial_with, session, session_over};
@@ -118,11 +119,10 @@ fn a_revoked_certificate_is_disconnected_also_after_its_ca_was_replaced() {
         secure.server.daemon.access.reload();
     };
     let wait_for_connections = |count| {
-        let begun = Instant::now();
-        while secure.server.clients.hub.connection_count() > count {
-            assert!(begun.elapsed() < Duration::from_secs(60), "the revoked user is still connected");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_until("the revoked user is disconnected", Duration::from_secs(60), || {
+            secure.server.clients.hub.connection_count() <= count
+        })
+        .unwrap();
     };
     let leaves = [other.leaf("ann"), own.leaf("ann"), own.leaf("bob"), own.leaf("eve")];
     reload(own, &leaves[1..]);
