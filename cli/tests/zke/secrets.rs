@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zke_kit::ports::free_ports;
+use zke_test_ca::{Certified, for_hosts};
 
 use crate::zke::shell::Shell;
 
@@ -18,7 +19,7 @@ fn expect_refusal(shell: &Shell, line: &str, cause: &str) -> Result<()> {
 #[test]
 fn a_faulty_kubeconfig_is_not_quoted() -> Result<()> {
     let (shell, port) = (Shell::new("", "--kubeconfig config")?, free_ports(1)?[0]);
-    let certificate = STANDARD.encode(rcgen::generate_simple_self_signed([])?.cert.pem());
+    let certificate = STANDARD.encode(Certified::self_signed(for_hosts(&[])).pem());
     let with_key = |key: &str| format!("client-certificate-data: {certificate}, {key}");
     let plugin = |script: &str| {
         format!("exec: {{command: sh, args: [-c, '{script}'], env: [{{name: A, value: sesame}}]}}")
@@ -48,7 +49,7 @@ fn a_faulty_kubeconfig_is_not_quoted() -> Result<()> {
 fn a_faulty_pem_file_is_not_quoted() -> Result<()> {
     let shell = Shell::new("", &format!("--hosts 127.0.0.1:{}", free_ports(1)?[0]))?;
     shell.write("key", KEY)?;
-    shell.write("own", &format!("\u{feff}{}", rcgen::generate_simple_self_signed([])?.cert.pem()))?;
+    shell.write("own", &format!("\u{feff}{}", Certified::self_signed(for_hosts(&[])).pem()))?;
     for (options, cause) in [
         ("--ca key", "cannot use key: there is no certificate"),
         ("--ca own --cert own", "use --key"),

@@ -10,6 +10,7 @@ use zke_kit::java::{Java, QUORUM_PEER};
 use zke_kit::ports::free_ports;
 use zke_kit::progress::Progress;
 use zke_kit::server::{self, Server};
+use zke_test_ca::{Certified, for_hosts};
 use zke_test_client::raw::{self, Raw};
 
 use crate::zke::clients::{self, Client, reading};
@@ -98,9 +99,9 @@ fn restore_refuses_the_name_of_an_ensemble() -> Result<()> {
 fn zke_logs_in_with_a_certificate_and_with_sasl() -> Result<()> {
     let port = free_ports(1)?[0];
     let shell = Shell::new("", &format!("--hosts localhost:{port}"))?;
-    let identity = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
-    shell.write("ca.pem", &identity.cert.pem())?;
-    shell.write("both.pem", &(identity.cert.pem() + &identity.signing_key.serialize_pem()))?;
+    let identity = Certified::self_signed(for_hosts(&["localhost"]));
+    shell.write("ca.pem", &identity.pem())?;
+    shell.write("both.pem", &identity.pem_with_key())?;
     let dir = shell.folder.path().display();
     let settings = format!(
         "secureClientPort={port}\nssl.keyStore.location={dir}/both.pem\nssl.trustStore.location={dir}/ca.pem"

@@ -355,21 +355,21 @@ mod tests {
     use std::future::poll_fn;
     use std::task::Poll;
 
-    use rcgen::generate_simple_self_signed;
     use rustls::{ClientConfig, RootCertStore};
     use rustls_pki_types::ServerName;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio::task::yield_now;
     use tokio_rustls::TlsConnector;
+    use zke_test_ca::{Certified, for_hosts};
 
     use super::*;
 
     /// Returns both sides of TLS for the host `a`.
     fn sides(folder: &Path) -> (ClientTls, TlsConnector) {
-        let own = generate_simple_self_signed(["a".to_owned()]).unwrap();
+        let own = Certified::self_signed(for_hosts(&["a"]));
         let path = folder.join("own.pem");
-        std::fs::write(&path, [own.cert.pem(), own.signing_key.serialize_pem()].concat()).unwrap();
+        std::fs::write(&path, own.pem_with_key()).unwrap();
         let settings = Tls {
             key_store: Store { path, kind: StoreKind::Pem, password: None },
             key_file: None,
@@ -380,7 +380,7 @@ mod tests {
             handshakes_max: 1,
         };
         let mut roots = RootCertStore::empty();
-        roots.add(own.cert.der().clone()).unwrap();
+        roots.add(own.der().clone()).unwrap();
         let config = ClientConfig::builder_with_provider(Arc::new(provider(&[]).unwrap()))
             .with_safe_default_protocol_versions()
             .unwrap()

@@ -1,11 +1,13 @@
 //! Files as people save them, and files that are damaged.
 
+use zke_test_ca::{Certified, for_hosts};
+
 use super::*;
 
 /// Returns two certificates and a key.
 fn samples() -> [String; 3] {
-    let [one, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap());
-    [one.cert.pem(), other.cert.pem(), one.signing_key.serialize_pem()]
+    let [one, other] = [(); 2].map(|()| Certified::self_signed(for_hosts(&["a"])));
+    [one.pem(), other.pem(), one.key_pem()]
 }
 
 fn rewritten(pem: &[u8]) -> Result<String, PemError> {

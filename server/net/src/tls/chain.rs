@@ -68,24 +68,19 @@ impl ClientCertVerifier for BoundedVerifier {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
     use rustls::CertificateError;
+    use zke_test_ca::{Certified, ca_named, for_hosts, named};
 
     use super::*;
     use crate::tls::{caller_verifier, provider};
 
-    fn params(name: u8) -> CertificateParams {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name.to_string());
-        params
+    fn issuer(name: u8) -> Certified {
+        Certified::self_signed(named(&name.to_string(), &[]))
     }
 
     /// Returns a certificate of the CA `name`, whose issuer is `name + 1`.
     fn ca(name: u8) -> CertificateDer<'static> {
-        let mut own = params(name);
-        own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let issuer = Issuer::new(params(name + 1), KeyPair::generate().unwrap());
-        own.signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap().into()
+        issuer(name + 1).issue(ca_named(&name.to_string())).der().clone()
     }
 
     #[test]
@@ -97,18 +92,15 @@ mod tests {
 
     #[test]
     fn very_long_intermediates_are_not_used() {
-        let hosts = vec!["h".repeat(50); 500];
-        let long = CertificateParams::new(hosts).unwrap().self_signed(&KeyPair::generate().unwrap()).unwrap();
-        let presented = [ca(1), long.into()];
+        let long = Certified::self_signed(for_hosts(&["h".repeat(50).as_str(); 500]));
+        let presented = [ca(1), long.der().clone()];
         assert_eq!(usable_intermediates(&presented), presented[..1]);
     }
 
     /// Without the limit, webpki uses up its budget, and reports that instead.
     #[test]
     fn a_chain_with_very_many_paths_is_refused_without_trying_them() {
-        let trusted = params(99).self_signed(&KeyPair::generate().unwrap()).unwrap().pem();
-        let issuer = Issuer::new(params(1), KeyPair::generate().unwrap());
-        let leaf = params(0).signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap();
+        let (trusted, leaf) = (issuer(99).pem(), issuer(1).issue(named("0", &[])));
         let maze: Vec<_> = (0..8).flat_map(|_| 1..=6).map(ca).collect();
         let verifier = caller_verifier(trusted.as_bytes(), provider()).unwrap();
         assert!(verifier.client_auth_mandatory());

@@ -4,13 +4,11 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::{Extension, Router};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType,
-};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
+use zke_test_ca::{Certified, for_uris};
 
 use super::*;
 use crate::certificate::issue_name;
@@ -20,7 +18,7 @@ pub(crate) const POD_0: &str = "zkensemble://default/quickstart/quickstart-0";
 const POD_1: &str = "zkensemble://default/quickstart/quickstart-1";
 pub(crate) const OPERATOR: &str = "zkensemble://default/quickstart/operator";
 
-pub(crate) struct Ca(CertifiedIssuer<'static, KeyPair>);
+pub(crate) struct Ca(Certified);
 
 struct Leaf {
     cert: String,
@@ -29,9 +27,7 @@ struct Leaf {
 
 impl Ca {
     pub(crate) fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        Self(Certified::ca())
     }
 
     fn pem(&self) -> Vec<u8> {
@@ -39,12 +35,8 @@ impl Ca {
     }
 
     fn leaf(&self, uris: &[&str]) -> Leaf {
-        let mut params = CertificateParams::default();
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.subject_alt_names = uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())).collect();
-        let key = KeyPair::generate().unwrap();
-        Leaf { cert: params.signed_by(&key, &self.0).unwrap().pem(), key: key.serialize_pem() }
+        let leaf = self.0.issue(for_uris(uris));
+        Leaf { cert: leaf.pem(), key: leaf.key_pem() }
     }
 
     pub(crate) fn identity(&self, uri: &str) -> ClientIdentity {

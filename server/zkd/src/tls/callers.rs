@@ -81,7 +81,7 @@ fn confirmed_name(address: IpAddr) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, KeyPair};
+    use zke_test_ca::{Certified, for_hosts};
     use zke_wire::Host;
 
     use super::*;
@@ -104,8 +104,7 @@ mod tests {
             ("zk-4.other", "10.0.0.5", false),
             ("app.example", "10.0.0.4", false),
         ] {
-            let params = CertificateParams::new([name.to_owned()]).unwrap();
-            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            let certificate = Certified::self_signed(for_hosts(&[name]));
             let verdict = callers.admit(address.parse().unwrap(), certificate.der()).await;
             assert_eq!(verdict.is_ok(), is_admitted, "{name} from {address}");
         }

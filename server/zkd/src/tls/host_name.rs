@@ -116,11 +116,10 @@ fn ip(bytes: &[u8]) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use rcgen::GeneralSubtree::{DnsName, IpAddress};
-    use rcgen::{
-        BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, NameConstraints, SanType,
-    };
+    use rcgen::{CertificateParams, DnType, NameConstraints, SanType};
     use rustls_pki_types::UnixTime;
     use x509_parser::prelude::FromDer as _;
+    use zke_test_ca::{Certified, ca_named, named};
 
     use super::super::provider;
     use super::super::trust_store::TrustStore;
@@ -129,14 +128,7 @@ mod tests {
 
     #[test]
     fn name_constraints_apply_to_a_host_in_the_common_name() {
-        let named = |name: &str, is_ca| {
-            let mut params = CertificateParams::default();
-            params.distinguished_name.push(DnType::CommonName, name);
-            params.is_ca = is_ca;
-            (params, KeyPair::generate().unwrap())
-        };
-        let [(root, root_key), (mut team, team_key)] =
-            ["root", "team"].map(|name| named(name, IsCa::Ca(BasicConstraints::Unconstrained)));
+        let (root, mut team) = (Certified::ca(), ca_named("team"));
         team.name_constraints = Some(NameConstraints {
             permitted_subtrees: vec![
                 DnsName("team.example".into()),
@@ -144,14 +136,13 @@ mod tests {
             ],
             excluded_subtrees: vec![DnsName("db.team.example".into())],
         });
-        let anchors = vec![root.self_signed(&root_key).unwrap().into()];
+        let anchors = vec![root.der().clone()];
         let stores = [HostNames::Any, HostNames::Checked]
             .map(|names| TrustStore::new(anchors.clone(), names, &provider(&[]).unwrap()).unwrap());
-        let chain = [team.signed_by(&team_key, &Issuer::new(root, root_key)).unwrap().into()];
-        let team = Issuer::new(team, team_key);
+        let team = root.issue(team);
+        let chain = [team.der().clone()];
         let is_accepted = |name| {
-            let (leaf, key) = named(name, IsCa::NoCa);
-            let leaf = leaf.signed_by(&key, &team).unwrap();
+            let leaf = team.issue(named(name, &[]));
             let now = UnixTime::now();
             stores
                 .each_ref()
@@ -178,27 +169,16 @@ mod tests {
 
     #[test]
     fn the_most_specific_common_name_is_the_host() {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "Users");
+        let mut params = named("Users", &[]);
         // rcgen keeps one value for each type, so the second common name is given by its OID.
         params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "zk-1");
-        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let certificate = Certified::self_signed(params);
         let (_, parsed) = X509Certificate::from_der(certificate.der()).unwrap();
         assert!(is_named(&parsed, "zk-1") && !is_named(&parsed, "Users"));
     }
 
     fn certificate(common_name: &str, names: &[&str]) -> Vec<u8> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, common_name);
-        params.subject_alt_names = names
-            .iter()
-            .map(|name| match name.parse() {
-                Ok(ip) => SanType::IpAddress(ip),
-                Err(_) => SanType::DnsName((*name).try_into().expect("a name")),
-            })
-            .collect();
-        let key = KeyPair::generate().expect("a key");
-        params.self_signed(&key).expect("a certificate").der().to_vec()
+        Certified::self_signed(named(common_name, names)).der().to_vec()
     }
 
     #[test]
@@ -210,7 +190,7 @@ mod tests {
         }
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![SanType::DnsName("10.0.0.1".try_into().unwrap())];
-        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let certificate = Certified::self_signed(params);
         assert!(!is_named(&X509Certificate::from_der(certificate.der()).unwrap().1, "10.0.0.1"));
     }
 

@@ -163,11 +163,12 @@ mod tests {
     use rcgen::ExtendedKeyUsagePurpose::{
         self, Any, ClientAuth as ForClients, CodeSigning, ServerAuth as ForServers,
     };
-    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyUsagePurpose};
     use rustls::sign::CertifiedKey;
     use rustls_pki_types::PrivateKeyDer;
     use rustls_pki_types::pem::PemObject as _;
     use tokio_rustls::{TlsAcceptor, TlsConnector};
+    use zke_test_ca::{Certified, for_hosts};
 
     use super::*;
     use crate::config::{ClientAuth, Store, StoreKind, Tls, Versions};
@@ -260,15 +261,9 @@ mod tests {
 
     /// Returns a key store for the host `zk-1`, and a trust store with its CA.
     fn issued_with(change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
-        let (mut ca, ca_key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-        ca.distinguished_name.push(DnType::CommonName, "issuer");
-        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let trusted = ca.self_signed(&ca_key).unwrap().pem();
-        let issuer = Issuer::new(ca, ca_key);
-        let (mut own, key) =
-            (CertificateParams::new(["zk-1".to_owned()]).unwrap(), KeyPair::generate().unwrap());
+        let (ca, mut own) = (Certified::ca(), for_hosts(&["zk-1"]));
         change(&mut own);
-        (own.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem(), trusted)
+        (ca.issue(own).pem_with_key(), ca.pem())
     }
 
     #[test]

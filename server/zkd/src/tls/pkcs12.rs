@@ -334,17 +334,14 @@ mod tests {
 
     #[test]
     fn key_ids_distinguish_issuers_with_the_same_name() {
-        use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        use zke_test_ca::{Certified, ca_named};
+        let mut params = ca_named("same");
         params.use_authority_key_identifier_extension = true;
-        let key = || KeyPair::generate().unwrap();
-        let root = CertifiedIssuer::self_signed(params.clone(), key()).unwrap();
-        let [old, new] =
-            [key(), key()].map(|key| CertifiedIssuer::signed_by(params.clone(), key, &root).unwrap());
+        let root = Certified::self_signed(params.clone());
+        let [old, new] = [(); 2].map(|()| root.issue(params.clone()));
         // rcgen gives this certificate no key id of its own.
-        params.is_ca = IsCa::NoCa;
-        let leaf = CertifiedIssuer::signed_by(params, key(), &new).unwrap();
+        params.is_ca = rcgen::IsCa::NoCa;
+        let leaf = new.issue(params);
         let stored = [&leaf, &old, &root, &new].map(|it| Certificate {
             der: it.der().to_vec(),
             names: Names::of(it.der()),

@@ -6,9 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType,
-};
 use tempfile::TempDir;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
@@ -19,6 +16,7 @@ use zke_kit::ports::free_ports;
 use zke_kit::server::Server;
 use zke_kit::wait::{wait_for, wait_until};
 use zke_net::tls::{ClientIdentity, connect};
+use zke_test_ca::{Certified, for_uris};
 use zke_test_client::raw::{self, Raw};
 
 use crate::archive::inspect::set_state;
@@ -28,16 +26,13 @@ use crate::fetch::get;
 pub const MEMBER: &str = "zkensemble://apps/prod/prod-0";
 
 pub struct Certificates {
-    ca: CertifiedIssuer<'static, KeyPair>,
+    ca: Certified,
     dir: PathBuf,
 }
 
 impl Certificates {
     pub fn new(dir: &Path) -> Certificates {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        Certificates { ca, dir: dir.to_owned() }
+        Certificates { ca: Certified::ca(), dir: dir.to_owned() }
     }
 
     /// Creates a folder with the CA and one identity, whose files are named `leaf`.
@@ -53,13 +48,8 @@ impl Certificates {
 
     /// Returns the CA, a certificate with these names, and its key.
     pub fn pems(&self, uris: &[&str]) -> [Vec<u8>; 3] {
-        let mut params = CertificateParams::default();
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.subject_alt_names = uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())).collect();
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &self.ca).unwrap().pem();
-        [self.ca.pem(), certificate, key.serialize_pem()].map(String::into_bytes)
+        let leaf = self.ca.issue(for_uris(uris));
+        [self.ca.pem(), leaf.pem(), leaf.key_pem()].map(String::into_bytes)
     }
 }
 

@@ -10,7 +10,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{CertificateParams, DnType};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
@@ -20,19 +20,17 @@ use rustls::{
     SupportedProtocolVersion, version,
 };
 use tempfile::TempDir;
+use zke_test_ca::{Certified, named};
 use zke_test_client::raw::{self, Raw};
 
 use crate::client::server::Server;
 
 /// A CA and the certificates that it signs, as PEM.
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+struct Authority(Certified);
 
 impl Authority {
     fn new() -> Authority {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "the CA");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        Authority(Certified::ca())
     }
 
     fn pem(&self) -> String {
@@ -45,12 +43,10 @@ impl Authority {
     }
 
     fn leaf_of(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> String {
-        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        let mut params = named(name, &["localhost"]);
         params.distinguished_name.push(DnType::OrganizationName, "zke");
-        params.distinguished_name.push(DnType::CommonName, name);
         change(&mut params);
-        let key = KeyPair::generate().unwrap();
-        params.signed_by(&key, &self.0).unwrap().pem() + &key.serialize_pem()
+        self.0.issue(params).pem_with_key()
     }
 }
 

@@ -7,7 +7,6 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rcgen::{CertificateParams, KeyPair};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -16,6 +15,7 @@ use tempfile::TempDir;
 use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
 use zke_consensus::transport::peer::Transport as _;
 use zke_kit::wait::wait_until;
+use zke_test_ca::{Certified, for_hosts};
 use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
@@ -24,10 +24,9 @@ use crate::members::streams::probe;
 
 /// Writes a self-signed certificate: one file with its key, and one without the key for trust stores.
 fn certificate(folder: &Path, name: &str, host: &str) {
-    let key = KeyPair::generate().unwrap();
-    let certificate = CertificateParams::new(vec![host.to_owned()]).unwrap().self_signed(&key).unwrap();
+    let certificate = Certified::self_signed(for_hosts(&[host]));
     fs::write(folder.join(format!("{name}.pem")), certificate.pem()).unwrap();
-    fs::write(folder.join(format!("{name}-key.pem")), certificate.pem() + &key.serialize_pem()).unwrap();
+    fs::write(folder.join(format!("{name}-key.pem")), certificate.pem_with_key()).unwrap();
 }
 
 #[test]

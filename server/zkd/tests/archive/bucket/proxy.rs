@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use zke_test_ca::{Certified, for_hosts};
 
 /// A request or an answer.
 pub struct Message {
@@ -76,15 +76,10 @@ impl Proxy {
 
     /// Also returns the CA in PEM format.
     pub fn with_tls(answer: impl FnMut(Message) -> Option<Message> + Send + 'static) -> (Proxy, String) {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        let key = KeyPair::generate().unwrap();
-        let leaf = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
+        let ca = Certified::ca();
+        let leaf = ca.issue(for_hosts(&["127.0.0.1"]));
         let config = ServerConfig::builder().with_no_client_auth();
-        let config = Arc::new(
-            config.with_single_cert(vec![leaf.into()], key.serialize_der().try_into().unwrap()).unwrap(),
-        );
+        let config = Arc::new(config.with_single_cert(vec![leaf.der().clone()], leaf.key_der()).unwrap());
         let secure = move |stream| StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
         (Proxy::listen("https", secure, answer), ca.pem())
     }

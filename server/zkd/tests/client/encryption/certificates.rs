@@ -3,11 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose,
-};
+use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 use rustls::version;
+use zke_test_ca::{Certified, named};
 use zke_test_client::raw;
 use zke_wire::{Acl, ErrorCode, Id, Request, perms};
 
@@ -80,11 +78,9 @@ fn a_client_certificate_with_ca_true_is_verified_like_any_other() {
     let secure = Secure::start(&[]);
     let ca = &secure.authority;
     let through_intermediate = |is_ca, usage| {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "intermediate");
+        let mut params = named("intermediate", &[]);
         (params.is_ca, params.key_usages) = (is_ca, vec![usage]);
-        let issuer =
-            Authority(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &ca.0).unwrap());
+        let issuer = Authority(ca.0.issue(params));
         with_ca_true(&issuer, |_| {}) + &issuer.pem()
     };
     let is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -115,14 +111,11 @@ fn a_client_certificate_with_ca_true_is_verified_like_any_other() {
 #[test]
 fn a_self_signed_certificate_in_the_trust_store_is_accepted() {
     let own = |name: &str, is_ca, not_after| {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
+        let mut params = named(name, &[]);
         params.is_ca = is_ca;
         params.not_after = rcgen::date_time_ymd(not_after, 1, 1);
-        let key = KeyPair::generate().unwrap();
-        let key_pem = key.serialize_pem();
-        let issuer = Authority(CertifiedIssuer::self_signed(params, key).unwrap());
-        let identity = issuer.pem() + &key_pem;
+        let issuer = Authority(Certified::self_signed(params));
+        let identity = issuer.0.pem_with_key();
         (issuer, identity)
     };
     // The trust store decides, not the date, as in Java.
