@@ -25,6 +25,7 @@ pub mod inside;
 pub mod kubectl;
 pub mod network;
 pub mod node;
+pub mod old_servers;
 pub mod packages;
 pub mod pki;
 pub mod preflight;

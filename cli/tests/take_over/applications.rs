@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::{fs, thread};
 
-use anyhow::{Context, Result, ensure};
-use zke_kit::ports::free_ports;
+use anyhow::{Result, ensure};
+use zke_kit::kafka::{BROKER, Kafka, PRODUCER};
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_kit::wait::wait_for;
@@ -21,18 +21,9 @@ fn program(project: &str, class: &str) -> Result<Program> {
 #[ignore = "needs Maven and a JDK: cargo xtask test --only take-over"]
 fn kafka_and_curators_locks_keep_their_sessions_and_their_writes() -> Result<()> {
     let mut scene = Scene::following()?;
-    let (hosts, broker) =
-        (format!("{},{}", scene.old.hosts(), scene.new.hosts()), format!("127.0.0.1:{}", free_ports(1)?[0]));
-    let [properties, topics, kafka_log, counts] =
-        ["kafka.properties", "topics", "kafka.log", "counts"].map(|name| scene.file(name));
-    fs::write(
-        &properties,
-        format!(
-            "broker.id=1\nlisteners=PLAINTEXT://{broker}\nlog.dirs={}\nlog.cleaner.enable=false\nzookeeper.connect={hosts}\n",
-            topics.display()
-        ),
-    )?;
-    let _kafka = Running(program("e2e/kafka", "kafka.Kafka")?.arg(&properties).spawn(&kafka_log)?);
+    let (hosts, counts) = (format!("{},{}", scene.old.hosts(), scene.new.hosts()), scene.file("counts"));
+    let kafka = Kafka::configure(&scene.file("kafka"), &hosts, "")?;
+    let _broker = kafka.launch(program("e2e/kafka", BROKER)?)?;
     let mut counter =
         Running(program("e2e/java", "dev.zkensemble.e2e.LockedCounter")?.arg(&hosts).spawn(&counts)?);
     let mut expect_counting = || {
@@ -48,9 +39,9 @@ fn kafka_and_curators_locks_keep_their_sessions_and_their_writes() -> Result<()>
     let rounds = AtomicUsize::new(0);
     let produce = |topics: usize| {
         let round = rounds.fetch_add(1, Relaxed);
-        let producer = program("e2e/kafka", "dev.zkensemble.e2e.Produce")?.args([&broker, "old"]);
-        let offsets = producer.args((0..topics).map(|topic| format!("new{round}-{topic}"))).output();
-        let offsets = offsets.with_context(|| fs::read_to_string(&kafka_log).unwrap())?;
+        let new = (0..topics).map(|topic| format!("new{round}-{topic}"));
+        let offsets =
+            kafka.produce(program("e2e/kafka", PRODUCER)?, ["old".to_owned()].into_iter().chain(new))?;
         ensure!(offsets == format!("{round}\n{}", "0\n".repeat(topics)), "{offsets}");
         Ok(())
     };
@@ -62,7 +53,7 @@ fn kafka_and_curators_locks_keep_their_sessions_and_their_writes() -> Result<()>
     let before = registration(scene.old[0].address);
     thread::scope(|scope| {
         let producer = scope.spawn(|| produce(40));
-        wait_for("the producer", LIMIT, || Ok(topics.join("new1-1-0").exists().then_some(())))?;
+        wait_for("the producer", LIMIT, || Ok(kafka.topics().join("new1-1-0").exists().then_some(())))?;
         scene.expect(&take_over(""), 0, "has taken over").and(producer.join().unwrap())
     })?;
     expect_counting()?;

@@ -6,26 +6,25 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use zke_e2e::clients::java_image;
 use zke_e2e::document::run_commands;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, client_address};
-use zke_e2e::scenario::{Scenario, is_full, python_pod_spec};
+use zke_e2e::old_servers::OldServers;
+use zke_e2e::scenario::{Scenario, is_full};
 use zke_kit::document::{blocks, commands};
 use zke_kit::program::Program;
 use zke_kit::wait::wait_for;
 
 use crate::take_over::load::fill;
-use crate::take_over::scene::{ZKE, java};
+use crate::take_over::scene::ZKE;
 
 const PAGE: &str = include_str!("../../../docs/tasks/take-over-kubernetes.md");
 const OLD: &str = "old-zookeeper";
-const IMAGE: &str = "zkensemble.dev/old-zookeeper:1";
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --only take-over"]
 fn clients_keep_their_sessions_and_their_connection_strings() -> Result<()> {
     let scenario = Scenario::open("take-over")?;
-    let address = start_old_servers(&scenario)?;
+    let address = serve_with_zookeeper(&scenario)?;
     fill(address.parse()?, if is_full() { 1_000_000 } else { 1_000 });
     let mut manifest: Value = serde_saphyr::from_str(&blocks(PAGE, "yaml")[0])?;
     manifest["spec"]["storage"]["size"] = json!("2Gi");
@@ -72,44 +71,12 @@ fn clients_keep_their_sessions_and_their_connection_strings() -> Result<()> {
     ensemble.wait_for_reason("Ready", "ZooKeeperReturned").map(drop)
 }
 
-/// Returns the address of their Service.
-fn start_old_servers(scenario: &Scenario) -> Result<String> {
-    let (java, app) = (java("e2e/solr")?, json!({"app": OLD}));
-    scenario.cluster.import(&java_image(IMAGE, &java)?)?;
-    for (suffix, address) in [("-headless", "None"), ("", "")] {
-        scenario.apply(&json!({
-            "apiVersion": "v1", "kind": "Service", "metadata": {"name": format!("{OLD}{suffix}")},
-            "spec": {"clusterIP": address, "selector": app, "ports": [{"port": 2181}]},
-        }))?;
-    }
-    let hosts =
-        [0, 1, 2].map(|pod| format!("{OLD}-{pod}.{OLD}-headless.take-over.svc.cluster.local:2181")).join(",");
-    let mut pod = python_pod_spec(&[
-        "-Xmx1500m",
-        "-XX:TieredStopAtLevel=1",
-        "-cp",
-        &java.class_path(),
-        "dev.zkensemble.e2e.OldServer",
-        &hosts,
-    ]);
+/// Returns the address of the old servers' Service, when all of them serve.
+fn serve_with_zookeeper(scenario: &Scenario) -> Result<String> {
+    let old = OldServers::prepare(scenario, OLD)?;
+    let mut pod = old.pod("OldServer", &["-Xmx1500m"]);
     pod["terminationGracePeriodSeconds"] = json!(30);
-    for (field, value) in [
-        ("image", json!(IMAGE)),
-        ("workingDir", json!("/tmp")),
-        ("volumeMounts", json!([{"name": "data", "mountPath": "/data"}])),
-    ] {
-        pod["containers"][0][field] = value;
-    }
-    scenario.apply(&json!({
-        "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": OLD},
-        "spec": {
-            "replicas": 3, "serviceName": format!("{OLD}-headless"), "selector": {"matchLabels": app},
-            "template": {"metadata": {"labels": app}, "spec": pod},
-            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {
-                "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}},
-            }}],
-        },
-    }))?;
+    old.start(json!({"spec": pod}), "1Gi", &[""])?;
     wait_for("the old servers", READY_LIMIT, || {
         let hosts = scenario.run("get pods --output jsonpath={.items[*].status.podIP}")?.replace(' ', ",");
         Ok(Program::new(ZKE).args(["status", "--hosts", &hosts]).output()?.contains("3 of 3").then_some(()))

@@ -1,11 +1,10 @@
 //! A Kafka broker that protects its znodes with `sasl` ACLs.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use zke_kit::checkout::Checkout;
 use zke_kit::ensemble::Ensemble;
 use zke_kit::java::Java;
-use zke_kit::ports::free_ports;
-use zke_kit::process::Running;
+use zke_kit::kafka::{BROKER, Kafka, PRODUCER};
 use zke_kit::progress::Progress;
 use zke_kit::wait::wait_for;
 
@@ -20,26 +19,13 @@ fn kafka_works_through_a_new_leader_and_a_new_key() -> Result<()> {
     let (realm, java) =
         (Realm::start()?, Java::build(&Checkout::find()?.path("e2e/kafka"), &Progress::default())?);
     let mut ensemble = Ensemble::start(&realm.server(&zkd()?, "")?, SETTINGS)?;
-    let (hosts, address, log) =
-        (ensemble.hosts(), format!("127.0.0.1:{}", free_ports(1)?[0]), realm.file("kafka.log"));
-    let properties = realm.write(
-        "kafka.properties",
-        &format!(
-            "broker.id=1\nlisteners=PLAINTEXT://{address}\nlog.dirs={}\nlog.cleaner.enable=false\n\
-         zookeeper.connect={hosts}\nzookeeper.set.acl=true\n",
-            realm.file("topics")
-        ),
-    )?;
-    let start =
-        || realm.java(&java, "kafka.Kafka", "kafka/h1")?.arg(&properties).spawn(log.as_ref()).map(Running);
+    let hosts = ensemble.hosts();
+    let kafka = Kafka::configure(realm.file("broker").as_ref(), &hosts, "zookeeper.set.acl=true")?;
+    let start = || kafka.launch(realm.java(&java, BROKER, "kafka/h1")?);
     // Each round also writes to a new topic, which Kafka records in ZooKeeper.
     let produce = |round: usize| {
-        let producer = realm.java(&java, "dev.zkensemble.e2e.Produce", "kafka/h1")?.args([
-            &address,
-            "old",
-            &format!("new{round}"),
-        ]);
-        let offsets = producer.output().with_context(|| std::fs::read_to_string(&log).unwrap_or_default())?;
+        let topics = ["old".to_owned(), format!("new{round}")];
+        let offsets = kafka.produce(realm.java(&java, PRODUCER, "kafka/h1")?, topics)?;
         let acl = realm.client(&[&hosts, "acl", &format!("/brokers/topics/new{round}")])?;
         ensure!(offsets == format!("{round}\n0\n") && acl == "sasl:kafka world:anyone", "{offsets} {acl}");
         Ok(())

@@ -2,16 +2,15 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use zke_e2e::clients::{PYTHON, java_image};
+use zke_e2e::clients::PYTHON;
 use zke_e2e::ensemble::READY_LIMIT;
+use zke_e2e::old_servers::{IMAGE, OldServers};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
-use zke_kit::java::Java;
-use zke_kit::progress::Progress;
 use zke_kit::wait::wait_for;
 
 use crate::pravega::{NAME, delete_all, follow, wait_until_ready, with_controller};
 
-const IMAGE: &str = "zkensemble.dev/solr:1";
+const JAVA_OPTIONS: [&str; 2] = ["-Xmx400m", "-DwaitForZk=180"];
 const GET: &str = "
 import sys
 from urllib.request import Request, urlopen
@@ -22,13 +21,12 @@ print(urlopen(request).read().decode())";
 #[ignore = "needs the local cluster: cargo xtask test --only pravega"]
 fn solr_keeps_its_collections_and_its_connection_string() -> Result<()> {
     with_controller("solr", |scenario, mut cluster| {
-        let java = Java::build(&scenario.checkout.path("e2e/solr"), &Progress::default())?;
-        scenario.cluster.import(&java_image(IMAGE, &java)?)?;
+        let old = OldServers::prepare(scenario, NAME)?;
         scenario.import_clients()?;
-        start_old_servers(scenario, java_pod(&java, "OldServer"))?;
+        start_as_pravega(scenario, &old)?;
         cluster["metadata"]["finalizers"] = json!(["cleanUpZookeeperPVC"]);
         scenario.apply(&cluster)?;
-        let mut pod = java_pod(&java, "SolrNode");
+        let mut pod = old.pod("SolrNode", &JAVA_OPTIONS);
         pod["containers"] = json!([
             pod["containers"][0],
             python_pod_spec(&["-c", "import time; time.sleep(1e6)"])["containers"][0]
@@ -84,49 +82,13 @@ fn solr(scenario: &Scenario, request: &str, body: &str) -> Result<Value> {
     })
 }
 
-fn java_pod(java: &Java, class: &str) -> Value {
-    let hosts = [0, 1, 2]
-        .map(|ordinal| format!("{NAME}-{ordinal}.{NAME}-headless.solr.svc.cluster.local:2181"))
-        .join(",");
-    let mut pod = python_pod_spec(&[
-        "-Xmx400m",
-        "-XX:TieredStopAtLevel=1",
-        "-DwaitForZk=180",
-        "-cp",
-        &java.class_path(),
-        &format!("dev.zkensemble.e2e.{class}"),
-        &hosts,
-    ]);
-    for (field, value) in [("name", "java"), ("image", IMAGE), ("workingDir", "/tmp")] {
-        pod["containers"][0][field] = json!(value);
-    }
-    pod
-}
-
-fn start_old_servers(scenario: &Scenario, mut pod: Value) -> Result<()> {
-    let app = json!({"app": NAME});
-    for (suffix, address) in [("headless", "None"), ("client", ""), ("admin-server", "")] {
-        scenario.apply(&json!({
-            "apiVersion": "v1", "kind": "Service", "metadata": {"name": format!("{NAME}-{suffix}")},
-            "spec": {"clusterIP": address, "selector": app, "ports": [{"port": 2181}]},
-        }))?;
-    }
+/// Starts the old servers with the objects that pravega's operator creates.
+fn start_as_pravega(scenario: &Scenario, old: &OldServers<'_>) -> Result<()> {
     scenario.run(&format!("create pdb {NAME} --selector app={NAME} --max-unavailable=1"))?;
     // The page scales this Deployment.
     scenario.run(&format!("create deployment zookeeper-operator --replicas=0 --image={IMAGE}"))?;
-    pod["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
+    let mut pod = old.pod("OldServer", &JAVA_OPTIONS);
     pod["securityContext"]["runAsUser"] = json!(1000);
-    scenario.apply(&json!({
-        "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": NAME},
-        "spec": {
-            "replicas": 3, "serviceName": format!("{NAME}-headless"), "selector": {"matchLabels": app},
-            "template": {"metadata": {"labels": {"app": NAME, "kind": "ZookeeperMember"}}, "spec": pod},
-            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {
-                "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "300Mi"}},
-            }}],
-        },
-    }))?;
-    wait_for("the old servers", READY_LIMIT, || {
-        Ok((scenario.json(&format!("get statefulset {NAME}"))?["status"]["readyReplicas"] == 3).then_some(()))
-    })
+    let template = json!({"metadata": {"labels": {"kind": "ZookeeperMember"}}, "spec": pod});
+    old.start(template, "300Mi", &["-client", "-admin-server"])
 }

@@ -10,6 +10,7 @@ pub mod conda;
 pub mod document;
 pub mod ensemble;
 pub mod java;
+pub mod kafka;
 pub mod kazoo;
 pub mod packages;
 pub mod ports;

@@ -1,0 +1,71 @@
+//! A StatefulSet of three Apache ZooKeeper servers, which a test replaces with an ensemble.
+
+use anyhow::Result;
+use serde_json::{Value, json};
+use zke_kit::java::Java;
+use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
+
+use crate::clients::java_image;
+use crate::ensemble::READY_LIMIT;
+use crate::scenario::{Scenario, python_pod_spec};
+
+/// The image of the project `e2e/solr`, which has ZooKeeper and Solr.
+pub const IMAGE: &str = "zkensemble.dev/solr:1";
+
+pub struct OldServers<'a> {
+    scenario: &'a Scenario,
+    name: &'a str,
+    java: Java,
+}
+
+impl<'a> OldServers<'a> {
+    /// Builds and imports the image. `name` is that of the StatefulSet, and its label `app`.
+    pub fn prepare(scenario: &'a Scenario, name: &'a str) -> Result<Self> {
+        let java = Java::build(&scenario.checkout.path("e2e/solr"), &Progress::default())?;
+        scenario.cluster.import(&java_image(IMAGE, &java)?)?;
+        Ok(Self { scenario, name, java })
+    }
+
+    /// The spec of a pod that runs a class of the image, with the servers' connection string as its argument.
+    pub fn pod(&self, class: &str, java_options: &[&str]) -> Value {
+        let (name, namespace) = (self.name, &self.scenario.namespace);
+        let host = |ordinal| format!("{name}-{ordinal}.{name}-headless.{namespace}.svc.cluster.local:2181");
+        let (hosts, class) = ([0, 1, 2].map(host).join(","), format!("dev.zkensemble.e2e.{class}"));
+        let arguments = ["-XX:TieredStopAtLevel=1", "-cp", &self.java.class_path(), &class, &hosts];
+        let mut pod = python_pod_spec(&[java_options, &arguments].concat());
+        for (field, value) in [("name", "java"), ("image", IMAGE), ("workingDir", "/tmp")] {
+            pod["containers"][0][field] = json!(value);
+        }
+        pod
+    }
+
+    /// Creates the StatefulSet with this pod template, its headless Service, and a Service for each suffix of the name.
+    /// Returns when all pods run, which may be before they serve.
+    pub fn start(&self, mut template: Value, volume_size: &str, suffixes: &[&str]) -> Result<()> {
+        let Self { scenario, name, .. } = self;
+        let app = json!({"app": name});
+        for (suffix, address) in suffixes.iter().map(|suffix| (*suffix, "")).chain([("-headless", "None")]) {
+            scenario.apply(&json!({
+                "apiVersion": "v1", "kind": "Service", "metadata": {"name": format!("{name}{suffix}")},
+                "spec": {"clusterIP": address, "selector": app, "ports": [{"port": 2181}]},
+            }))?;
+        }
+        template["metadata"]["labels"]["app"] = json!(name);
+        template["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
+        scenario.apply(&json!({
+            "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": name},
+            "spec": {
+                "replicas": 3, "serviceName": format!("{name}-headless"), "selector": {"matchLabels": app},
+                "template": template,
+                "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {
+                    "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": volume_size}},
+                }}],
+            },
+        }))?;
+        wait_for("the pods of the old servers", READY_LIMIT, || {
+            Ok((scenario.json(&format!("get statefulset {name}"))?["status"]["readyReplicas"] == 3)
+                .then_some(()))
+        })
+    }
+}
