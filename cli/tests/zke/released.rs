@@ -12,7 +12,7 @@ use zke_test_client::raw::{self, Raw};
 
 use crate::zke::shell::Shell;
 
-const COMMANDS: [&str; 16] = [
+const COMMANDS: [&str; 22] = [
     "set /app/text hello",
     "set /app/binary --file binary",
     "get /app/text",
@@ -26,6 +26,12 @@ const COMMANDS: [&str; 16] = [
     "import nodes.yaml",
     "cp /app/text /copy",
     "rm /copy",
+    "create /app/created data",
+    "acl set /app/created world:anyone:ra",
+    "acl get /app/created",
+    "quota set /app --count 100 --bytes 10000 --hard-count 200 --hard-bytes 20000",
+    "quota list",
+    "quota delete /app",
     "report --file report.tgz",
     "console --no-browser --port 9",
     "balance",
@@ -55,6 +61,11 @@ fn released_json_fields_keep_their_types() -> Result<()> {
 
     let archive = output.add("backup --to backups")?["file"].take();
     output.fields.add_json("restore", &shell.json(&format!("command zke restore {archive} --data-dir new"))?);
+    output.add("backups backups")?;
+    output.add("set /app/text changed")?;
+    output.add(&format!("diff /app --backup {archive}"))?;
+    let subtree = format!("zke restore {archive} --path /app --overwrite");
+    output.fields.add_json("restore --path", &shell.json(&subtree)?);
     output.add_when("move-leader", |_| true)?;
     let restart = format!("command zke restart --hosts {} {}", servers.hosts(), dirs[0]);
     output.fields.add_json("restart", &wait_for(&restart, SERVE_LIMIT, || shell.json(&restart).map(Some))?);

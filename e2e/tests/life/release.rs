@@ -1,6 +1,6 @@
-//! Tests the upgrade from the chart, operator and server of the latest release, which are built from the Git history.
+//! Tests the upgrade from the chart, operator and server of a release, which are built from the Git history.
 //!
-//! The test replaces the cluster's operator, so it must run alone. It installs the present one again, even after a
+//! Each test replaces the cluster's operator, so it must run alone. It installs the present one again, even after a
 //! failure.
 
 use std::path::Path;
@@ -13,7 +13,7 @@ use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images};
 use zke_e2e::image::Image;
 use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
-use zke_releases::{LATEST, history};
+use zke_releases::{LATEST, RELEASES, Release, history};
 
 use crate::life::NAME;
 
@@ -26,25 +26,38 @@ fn an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load() -> Re
         LATEST.version != PRESENT_VERSION,
         "{PRESENT_VERSION} is released: raise the version in Cargo.toml"
     );
-    let scenario = Scenario::open("from-release")?;
-    let programs = history::programs(LATEST.commit, LATEST.build)?;
+    upgrade_from(LATEST, "from-release")
+}
+
+/// This release has a lower apply level, and its operator wrote other objects.
+#[test]
+#[ignore = "needs the local cluster and the Git history: cargo xtask test --only upgrade"]
+fn an_ensemble_of_0_1_0_is_upgraded_and_reverted_under_load() -> Result<()> {
+    upgrade_from(RELEASES[1], "from-old-release")
+}
+
+fn upgrade_from(release: Release, namespace: &str) -> Result<()> {
+    let scenario = Scenario::open(namespace)?;
+    let programs = history::programs(release.commit, release.build)?;
     for program in ["zkd", "zke-operator"] {
         scenario
             .cluster
-            .import(&Image::of_program(&image(program, LATEST.version), &programs.join(program))?)?;
+            .import(&Image::of_program(&image(program, release.version), &programs.join(program))?)?;
     }
-    upgrade(&scenario).inspect_err(|_| {
+    upgrade(&scenario, release).inspect_err(|_| {
         if let Err(error) = install_operator(&scenario, scenario.checkout.root(), PRESENT_VERSION) {
             eprintln!("cannot install the present operator again; run `cargo xtask down`: {error:#}");
         }
     })
 }
 
-fn upgrade(scenario: &Scenario) -> Result<()> {
-    install_operator(scenario, &history::sources(LATEST.commit)?, LATEST.version)?;
+fn upgrade(scenario: &Scenario, release: Release) -> Result<()> {
+    install_operator(scenario, &history::sources(release.commit)?, release.version)?;
     // The spec names no version, so the new operator must not replace it with its own.
     let ensemble = Ensemble::create(scenario, NAME, 3)?;
-    let level = wait_for_version(&ensemble, LATEST.version)?["applyLevel"].take();
+    wait_for_version(&ensemble, release.version)?;
+    let level = release.apply_level;
+    ensemble.wait_for_status("the apply level of the release", |status| status["applyLevel"] == level)?;
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(100)?;
 
@@ -52,18 +65,20 @@ fn upgrade(scenario: &Scenario) -> Result<()> {
     install_operator(scenario, scenario.checkout.root(), PRESENT_VERSION)?;
     // This field does not affect pods. A status for the new generation can only come from the new operator.
     ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 601}}))?;
-    wait_for_version(&ensemble, LATEST.version)?;
+    wait_for_version(&ensemble, release.version)?;
     writer.wait_for_writes(100)?;
     ensure!(processes(&ensemble)? == before, "the upgrade of the operator restarted a member");
 
     let begun = Instant::now();
-    for version in [PRESENT_VERSION, LATEST.version, PRESENT_VERSION] {
+    for version in [PRESENT_VERSION, release.version, PRESENT_VERSION] {
         ensemble.patch(&json!({"spec": {"version": version}}))?;
         let status = wait_for_version(&ensemble, version)?;
         ensure!(status["applyLevel"] == level, "the apply level is no longer {level}: {status:#}");
         writer.wait_for_writes(20)?;
     }
-    writer.report("an upgrade from the latest release, reverted and repeated", begun.elapsed()).map(drop)
+    writer
+        .report(&format!("an upgrade from {}, reverted and repeated", release.version), begun.elapsed())
+        .map(drop)
 }
 
 /// Changes the Helm release to the chart in `sources`, and waits until only operators of this version exist.

@@ -2,7 +2,7 @@
 
 use std::env::consts::ARCH;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -13,6 +13,8 @@ use zke_kit::program::Program;
 const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 /// The options of rustc with which `cargo xtask image` links its programs.
 const STATIC_FLAGS: &str = "-Ctarget-feature=+crt-static\x1f-Clink-arg=xtask/src/image/name_services.c";
+/// The only library that is in the repository, but not in the workspace.
+const PATCHED_LIBRARY: &str = "server/consensus/histograms";
 
 /// The programs to build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +23,9 @@ pub enum Build {
     Server,
     /// Static builds of zkd and the operator, with the commit's profile `quick`.
     Images,
+    /// Static builds of zkd and the operator, as `cargo xtask up` of 0.2.0 makes them. They reuse the libraries that
+    /// this checkout has compiled.
+    QuickStart,
 }
 
 /// Returns a folder with the files of a commit.
@@ -41,21 +46,23 @@ pub fn sources(commit: &str) -> Result<PathBuf> {
 pub fn programs(commit: &str, build: Build) -> Result<PathBuf> {
     let (kind, packages) = match build {
         Build::Server => ("zkd", ["zkd"].as_slice()),
-        Build::Images => ("images", ["zkd", "zke-operator"].as_slice()),
+        Build::Images | Build::QuickStart => ("images", ["zkd", "zke-operator"].as_slice()),
     };
     let folder = cache()?.join(format!("{kind}-{commit}"));
     make_once(&folder, |folder| {
-        let target = folder.join("target");
+        let (sources, target) = (sources(commit)?, folder.join("target"));
         let cargo = Program::new("cargo")
-            .directory(&sources(commit)?)
+            .directory(&sources)
             .args(["build", "--locked", "--target-dir"])
             .arg(&target)
-            .args(packages.iter().flat_map(|package| ["--package", package, "--bin", package]));
+            .args(packages.iter().flat_map(|package| ["--bin", package]));
+        let selection = packages.iter().flat_map(|package| ["--package", package]);
         let (cargo, output) = match build {
-            Build::Server => (cargo, target.join("debug")),
+            Build::Server => (cargo.args(selection), target.join("debug")),
+            Build::QuickStart => (like_quick_start(cargo, commit, &sources)?, target.join("debug")),
             Build::Images => {
                 let triple = format!("{ARCH}-unknown-linux-gnu");
-                let cargo = cargo.args(["--profile", "quick", "--target", &triple]);
+                let cargo = cargo.args(selection).args(["--profile", "quick", "--target", &triple]);
                 (cargo.env("CARGO_ENCODED_RUSTFLAGS", STATIC_FLAGS), target.join(triple).join("quick"))
             }
         };
@@ -66,4 +73,18 @@ pub fn programs(commit: &str, build: Build) -> Result<PathBuf> {
         Ok(fs::remove_dir_all(target)?)
     })?;
     Ok(folder)
+}
+
+/// Adds the commit's settings for the quick start, and this checkout's build folder if it can be shared.
+///
+/// Cargo keeps the crates of the two workspaces apart, because their hashes include the wrapper's absolute path. It
+/// would confuse two versions of [`PATCHED_LIBRARY`], which it identifies by a relative path and by file times.
+fn like_quick_start(cargo: Program, commit: &str, sources: &Path) -> Result<Program> {
+    let cargo = cargo
+        .args(["--workspace", "--config", "xtask/src/image/quick.toml"])
+        .env("RUSTC_WORKSPACE_WRAPPER", sources.join("xtask/src/image/static-rustc.sh"));
+    let checkout = Checkout::find()?;
+    let git = Program::new("git").directory(checkout.root());
+    let can_share = git.args(["diff", "--quiet", commit, "--", PATCHED_LIBRARY]).succeeds();
+    Ok(if can_share { cargo.env("CARGO_BUILD_BUILD_DIR", checkout.cargo_target()) } else { cargo })
 }

@@ -4,8 +4,7 @@
 //! The records of a release are in `recorded/COMMIT`. They describe that release, so a failing test is never a reason
 //! to change them. Only [`history`] needs the Git history.
 //!
-//! To add a release, check out its commit and run `cargo xtask test`. Copy `target/interface` to
-//! `recorded/COMMIT/interface`, add the commit to [`RELEASES`], and run `cargo xtask fixtures COMMIT`.
+//! `docs/internals/release.md` says how to add a release.
 
 pub mod history;
 mod interface;
@@ -19,9 +18,25 @@ use history::Build;
 pub use interface::Interface;
 
 /// All releases, the oldest first.
-pub const RELEASES: [Release; 2] = [
-    Release { commit: "5ac648060a58c0468709cd78251b97beb2b7bcf6", version: "0.1.0", build: Build::Server },
-    Release { commit: "13f718831d17947467648463ca67a659c3ae75de", version: "0.1.0", build: Build::Images },
+pub const RELEASES: [Release; 3] = [
+    Release {
+        commit: "5ac648060a58c0468709cd78251b97beb2b7bcf6",
+        version: "0.1.0",
+        apply_level: 1,
+        build: Build::Server,
+    },
+    Release {
+        commit: "13f718831d17947467648463ca67a659c3ae75de",
+        version: "0.1.0",
+        apply_level: 5,
+        build: Build::Images,
+    },
+    Release {
+        commit: "ebea89621513393893a55ef3593d2d4dffaf2031",
+        version: "0.2.0",
+        apply_level: 8,
+        build: Build::QuickStart,
+    },
 ];
 
 pub const LATEST: Release = RELEASES[RELEASES.len() - 1];
@@ -31,6 +46,8 @@ pub struct Release {
     pub commit: &'static str,
     /// The version that its programs report, and the tag of its images.
     pub version: &'static str,
+    /// The newest apply level of its server.
+    pub apply_level: u32,
     pub build: Build,
 }
 

@@ -1,6 +1,7 @@
 //! Compares the JSON of `status` with that of each release. No single state of a real ensemble sets all its fields.
 
 use serde_json::to_value;
+use zke_admin::follow::FollowStatus;
 use zke_releases::Interface;
 
 use super::overview::{Health, Operator, Overview, Row};
@@ -23,7 +24,13 @@ fn released_optional_fields_of_the_status_keep_their_types() -> anyhow::Result<(
         last_backup: set(),
         operator: Some(Operator { operation: set(), doing, waiting_for: set(), needs_help: set(), warnings }),
         note: set(),
-        follow: None,
+        follow: Some(FollowStatus {
+            lag_ms: set(),
+            first_difference: set(),
+            problem: set(),
+            warnings: vec![String::new()],
+            ..FollowStatus::default()
+        }),
     };
     let mut fields = Interface::new("zke-json-status");
     fields.add_json("status", &to_value(overview)?);

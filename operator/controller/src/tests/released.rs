@@ -31,6 +31,9 @@ spec:
   ensembleRef: {name: shop}
   schedule: 0 3 * * *
   template: {destination: {persistentVolumeClaim: {claimName: vault}}}
+status:
+  conditions: [{type: Verified, status: "True", reason: Loaded, message: "", lastTransitionTime: "2020-01-01T00:00:00Z"}]
+  lastVerification: {backup: nightly, completionTime: "2020-01-01T00:00:00Z", seconds: 1}
 "#;
 const BACKUP: &str = r#"
 spec: {ensembleRef: {name: shop}, destination: {persistentVolumeClaim: {claimName: vault}}}

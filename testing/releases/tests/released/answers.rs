@@ -4,12 +4,12 @@
 //! time of these requests.
 
 use std::net::SocketAddr;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, bail};
+use serde_json::Value;
 use zke_client::new_session;
 use zke_kit::server::SERVE_LIMIT;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::{ConnectRequest, ErrorCode, Request, Response, SessionId};
 
@@ -42,6 +42,19 @@ pub fn tree(server: SocketAddr) -> Result<Vec<String>> {
     lines
 }
 
+/// Removes the zxids and times from a line of [`tree`], for a node that may have changed during the test.
+pub fn without_stamps(node: &str) -> String {
+    let is_stamp = |field: &str| {
+        ["czxid=", "mzxid=", "pzxid=", "ctime=", "mtime="].iter().any(|name| field.starts_with(name))
+    };
+    node.split(' ').filter(|field| !is_stamp(field)).collect::<Vec<_>>().join(" ")
+}
+
+/// Formats only the named fields of an object, because a later version may add others. Spaces separate the names.
+pub fn fields(object: &Value, names: &str) -> String {
+    names.split(' ').map(|name| format!("{name}={}", object[name])).collect::<Vec<_>>().join(" ")
+}
+
 /// Finds the state that reads do not show: sessions, sequence counters and the kinds of nodes. Changes the data.
 pub fn behaviour(server: SocketAddr, sessions: &[Session]) -> Result<Vec<String>> {
     let (mut client, _) = log_in(server)?;
@@ -57,12 +70,9 @@ pub fn behaviour(server: SocketAddr, sessions: &[Session]) -> Result<Vec<String>
     for path in &transient {
         call(&mut client, raw::delete(&format!("{path}/child")))?;
     }
-    let begun = Instant::now();
     for path in &transient {
-        while client.call(raw::exists(path)) != Err(ErrorCode::NoNode) {
-            ensure!(begun.elapsed() < SERVE_LIMIT, "{path} was not deleted after its last child");
-            sleep(Duration::from_millis(20));
-        }
+        let is_deleted = || client.call(raw::exists(path)) == Err(ErrorCode::NoNode);
+        wait_until(&format!("{path} is deleted after its last child"), SERVE_LIMIT, is_deleted)?;
     }
     let after = paths(&mut client)?;
     lines.extend(before.iter().filter(|path| !after.contains(path)).map(|path| format!("deleted: {path}")));

@@ -14,7 +14,7 @@ pub const ROOTS: [&str; 2] = ["/snapshot", "/tail"];
 pub const TRANSIENT: [&str; 2] = ["container", "short-ttl"];
 
 const PERSISTENT: i32 = 0;
-const EPHEMERAL: i32 = 1;
+pub const EPHEMERAL: i32 = 1;
 pub const SEQUENTIAL: i32 = 2;
 const CONTAINER: i32 = 4;
 const TTL: i32 = 5;

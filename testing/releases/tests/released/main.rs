@@ -7,6 +7,7 @@ mod content;
 mod definitions;
 mod fixtures;
 mod server;
+mod site;
 
 use std::env;
 use std::path::PathBuf;
@@ -15,7 +16,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 use zke_kit::checkout::Checkout;
 use zke_kit::progress::Progress;
-use zke_releases::{Interface, RELEASES, history};
+use zke_releases::{Interface, LATEST, RELEASES, history};
 
 fn present_zkd() -> Result<PathBuf> {
     zke_kit::build::zkd(&Checkout::find()?, &Progress::default())
@@ -33,7 +34,18 @@ fn record() -> Result<()> {
     for part in definitions.iter().chain(&server::describe(&zkd)?) {
         part.write(&release.folder()?)?;
     }
-    fixtures::record(&zkd, &release.folder()?)
+    fixtures::record(&zkd, release)?;
+    if release == LATEST {
+        fixtures::describe_following(&zkd)?.write(&release.folder()?)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_upgrade_page_names_the_present_apply_level() {
+    let sentence =
+        format!("Version {} has apply level {}.", env!("CARGO_PKG_VERSION"), zke_tree::newest_apply_level());
+    assert!(include_str!("../../../../docs/tasks/upgrade.md").contains(&sentence), "it must say: {sentence}");
 }
 
 #[test]

@@ -18,7 +18,8 @@ use crate::answers::call;
 
 /// The requests to try. A router cannot list its routes, so add new ones here before a release.
 const REQUESTS: &str = include_str!("requests.txt");
-/// A configuration with all keys that begin with `zke.`.
+/// Configurations with all keys that begin with `zke.`, except `zke.keytab`, which only the build with Kerberos accepts.
+/// Empty lines separate them, because some keys have no effect beside others.
 const OWN_KEYS: &str = include_str!("own-keys.cfg");
 /// The serving lease is a third of `minSessionTimeout`: long enough for a busy machine.
 const SETTINGS: &str = "minSessionTimeout=30000\nzke.console=write\nadmin.serverAddress=127.0.0.1";
@@ -26,6 +27,11 @@ const SETTINGS: &str = "minSessionTimeout=30000\nzke.console=write\nadmin.server
 #[test]
 fn released_metrics_routes_and_own_keys_still_exist() -> Result<()> {
     describe(&crate::present_zkd()?)?.iter().try_for_each(Interface::expect_compatible)
+}
+
+#[test]
+fn released_metrics_and_fields_of_following_still_exist() -> Result<()> {
+    crate::fixtures::describe_following(&crate::present_zkd()?)?.expect_compatible()
 }
 
 /// Describes all three members of an ensemble, because the leader and the followers report different figures.
@@ -74,7 +80,7 @@ fn add_route(routes: &mut Interface, address: SocketAddr, request: &str) -> Resu
 }
 
 /// Returns the status and the body. `request` is a method and a path.
-fn fetch(address: SocketAddr, request: &str) -> Result<(u16, String)> {
+pub fn fetch(address: SocketAddr, request: &str) -> Result<(u16, String)> {
     let mut raw = Raw::dial(address);
     let headers = format!("Host: {address}\r\nOrigin: http://{address}\r\nSec-Fetch-Site: same-origin");
     raw.write(format!("{request} HTTP/1.0\r\n{headers}\r\nContent-Length: 0\r\n\r\n").as_bytes());
@@ -85,8 +91,11 @@ fn fetch(address: SocketAddr, request: &str) -> Result<(u16, String)> {
 
 fn own_keys(zkd: &Path) -> Result<Interface> {
     let file = NamedTempFile::new()?;
-    fs::write(&file, OWN_KEYS)?;
-    let report = Program::new(zkd).arg("check").arg(file.path()).output()?;
+    let check = |configuration| {
+        fs::write(&file, configuration)?;
+        Program::new(zkd).arg("check").arg(file.path()).output()
+    };
+    let report = OWN_KEYS.split("\n\n").map(check).collect::<Result<String>>()?;
     let used = report.lines().filter(|line| !line.contains("NO EFFECT") && !line.contains("UNKNOWN"));
     let mut keys = Interface::new("zoo-cfg-own-keys");
     for (key, _) in used.filter_map(|line| line.split_once(": zke.")?.1.split_once('=')) {
