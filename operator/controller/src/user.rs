@@ -164,7 +164,7 @@ mod tests {
             let manifest = format!(
                 "{{metadata: {{name: zk, namespace: a}}, spec: {spec}, status: {{access: {access}}}}}"
             );
-            DeserializeGuard(Ok(serde_saphyr::from_str(&manifest).unwrap()))
+            DeserializeGuard(Ok(crate::tests::from_yaml(&manifest).unwrap()))
         };
         let first = ensemble("{revision: a}");
         assert_eq!(access_revision(&first), access_revision(&ensemble("{revision: a, waitingFor: [zk-1]}")));
@@ -172,7 +172,7 @@ mod tests {
         for (namespace, name, expected) in [("a", "zk", true), ("b", "zk", false), ("a", "other", false)] {
             let manifest =
                 format!("{{metadata: {{namespace: {namespace}}}, spec: {{ensembleRef: {{name: {name}}}}}}}");
-            let user: ZkUser = serde_saphyr::from_str(&manifest).unwrap();
+            let user: ZkUser = crate::tests::from_yaml(&manifest).unwrap();
             assert_eq!(is_user_of(&user, first.meta()), expected, "{manifest}");
         }
     }

@@ -122,7 +122,7 @@ mod tests {
             ("{}", "ann bob root"),
             ("{listed: {bob: d}}", "ann root"),
         ] {
-            let mut files = Files { users: serde_saphyr::from_str(users).unwrap(), ..Files::default() };
+            let mut files = Files { users: crate::tests::from_yaml(users).unwrap(), ..Files::default() };
             files.note_removed_users(&before, &[]);
             before = Files::read(&files.data()).users;
             assert_eq!(before.removed.join(" "), removed, "{users}");
@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn removed_users_are_known_again_after_the_secret_was_deleted() {
-        let files = |users: &str| Files { users: serde_saphyr::from_str(users).unwrap(), ..Files::default() };
+        let files =
+            |users: &str| Files { users: crate::tests::from_yaml(users).unwrap(), ..Files::default() };
         let kept = files("{requested: {ann: a, bob: b}, removed: [old]}").known_users();
         // The user bob was deleted together with the ZkEnsemble.
         let (mut again, mut before) = (files("{requested: {ann: a}}"), UsersFile::default());

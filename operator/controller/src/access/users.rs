@@ -139,7 +139,7 @@ mod tests {
     fn an_orphaned_secret_counts_only_while_a_user_of_its_name_uses_it() {
         let user = |metadata: &str, secret: &str| {
             let spec = format!("{{ensembleRef: {{name: zk}}, secretName: {secret}}}");
-            serde_saphyr::from_str::<ZkUser>(&format!("{{metadata: {{{metadata}}}, spec: {spec}}}")).unwrap()
+            crate::tests::from_yaml::<ZkUser>(&format!("{{metadata: {{{metadata}}}, spec: {spec}}}")).unwrap()
         };
         let admin = user("name: admin, uid: u", "root");
         let orphaned = ObjectMeta { owner_references: None, ..metadata(&admin) };

@@ -117,7 +117,7 @@ mod tests {
     use crate::runtime::metrics::Metrics;
 
     fn backup(name: &str, phase: &str, completed: &str, bytes: u64) -> DeserializeGuard<ZkBackup> {
-        let backup = serde_saphyr::from_str(&format!(
+        let backup = crate::tests::from_yaml(&format!(
             r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackup

@@ -17,7 +17,7 @@ use crate::model::pod_ids::PodIds;
 const ENSEMBLE_ID: &str = "0000000000000000000000000000000a";
 
 fn object() -> ZkBackup {
-    serde_saphyr::from_str(
+    crate::tests::from_yaml(
         r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackup
@@ -37,7 +37,7 @@ fn request() -> Request {
 }
 
 fn ensemble() -> Ensemble {
-    let mut object: ZkEnsemble = serde_saphyr::from_str(
+    let mut object: ZkEnsemble = crate::tests::from_yaml(
         r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkEnsemble

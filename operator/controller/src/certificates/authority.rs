@@ -155,7 +155,7 @@ mod tests {
              metadata: {{name: shop, namespace: retail, uid: u, annotations: {{{annotations}}}}}, \
              spec: {{replicas: 3, storage: {{size: 5Gi}}, tls: {{{tls}}}}}}}"
         );
-        Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap())
+        Ensemble::resolve(crate::tests::from_yaml(&manifest).unwrap())
     }
 
     #[test]

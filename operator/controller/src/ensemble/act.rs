@@ -410,7 +410,7 @@ mod tests {
         let set = |more: &str| -> StatefulSet {
             let template =
                 format!("{{metadata: {{labels: {{a: b}}}}, spec: {{{more}containers: [{{name: zkd}}]}}}}");
-            serde_saphyr::from_str(&format!("{{spec: {{selector: {{}}, template: {template}}}}}")).unwrap()
+            crate::tests::from_yaml(&format!("{{spec: {{selector: {{}}, template: {template}}}}}")).unwrap()
         };
         let kept = json!({
             "$patch": "replace",

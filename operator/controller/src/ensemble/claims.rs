@@ -231,12 +231,12 @@ mod tests {
 
     #[test]
     fn a_claim_that_the_operator_did_not_create_is_not_trusted() {
-        let claim = serde_saphyr::from_str(
+        let claim = crate::tests::from_yaml(
             "{spec: {storageClassName: gp3, volumeName: theirs}, status: {phase: Pending}}",
         )
         .unwrap();
         assert!(!is_outdated(
-            &serde_saphyr::from_str("{size: 1Gi, storageClassName: fast}").unwrap(),
+            &crate::tests::from_yaml("{size: 1Gi, storageClassName: fast}").unwrap(),
             &claim
         ));
         assert_eq!(volume_name(&claim), None);
@@ -271,8 +271,8 @@ mod tests {
                 "{{metadata: {{annotations: {{{CREATED_FOR_ANNOTATION}: {created_for}}}}}, spec: {spec}}}"
             );
             let found = is_outdated(
-                &serde_saphyr::from_str(storage).unwrap(),
-                &serde_saphyr::from_str(&claim).unwrap(),
+                &crate::tests::from_yaml(storage).unwrap(),
+                &crate::tests::from_yaml(&claim).unwrap(),
             );
             assert_eq!(found, expected, "{storage} {claim}");
         }
@@ -280,12 +280,12 @@ mod tests {
 
     #[test]
     fn only_a_volume_that_was_created_for_the_claim_is_known_to_be_empty() {
-        let set = serde_saphyr::from_str("{metadata: {creationTimestamp: '2026-06-01T08:00:00Z'}}").unwrap();
+        let set = crate::tests::from_yaml("{metadata: {creationTimestamp: '2026-06-01T08:00:00Z'}}").unwrap();
         let is_empty = |annotations: &str, spec: &str| {
             let manifest = format!(
                 "{{metadata: {{creationTimestamp: '2026-06-01T09:00:00Z', annotations: {{{annotations}}}}}, spec: {spec}}}"
             );
-            is_created_empty(&serde_saphyr::from_str(&manifest).unwrap(), Some(&set))
+            is_created_empty(&crate::tests::from_yaml(&manifest).unwrap(), Some(&set))
         };
         assert!(is_empty("", "{}"));
         assert!(is_empty(&format!("{PROVISIONER_ANNOTATION}: csi.example.com"), "{volumeName: v}"));

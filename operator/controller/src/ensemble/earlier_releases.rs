@@ -65,7 +65,7 @@ mod tests {
     fn the_ensemble_owns_no_claim_even_with_retention_policy_delete() {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
                         spec: {replicas: 3, storage: {size: 5Gi, retention: {whenDeleted: Delete}}}}";
-        let ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let ensemble = Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap());
         let mut claim = PersistentVolumeClaim::default();
         assert_eq!(claim_owners(&ensemble, &claim), None);
         claim.metadata.owner_references = ensemble.metadata(String::new()).owner_references;
@@ -76,10 +76,10 @@ mod tests {
     fn no_claim_keeps_the_label_by_which_argo_cd_deletes_it() {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
                         spec: {replicas: 3, storage: {size: 5Gi}}}";
-        let ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let ensemble = Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap());
         let claim = |instance: &str| {
             let manifest = format!("{{metadata: {{labels: {{{INSTANCE_LABEL}: {instance}}}}}}}");
-            serde_saphyr::from_str::<PersistentVolumeClaim>(&manifest).unwrap()
+            crate::tests::from_yaml::<PersistentVolumeClaim>(&manifest).unwrap()
         };
         let patch = claim_correction(&ensemble, &claim("shop")).unwrap();
         assert_eq!(patch["metadata"]["labels"], json!({INSTANCE_LABEL: null}));

@@ -377,11 +377,11 @@ mod tests {
     fn ensemble() -> Ensemble {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, \
                         metadata: {name: shop, namespace: retail, uid: u}, spec: {replicas: 3, storage: {size: 5Gi}}}";
-        Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap())
+        Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap())
     }
 
     fn set_of_three() -> StatefulSet {
-        serde_saphyr::from_str("{spec: {replicas: 3, selector: {}, template: {}}}").unwrap()
+        crate::tests::from_yaml("{spec: {replicas: 3, selector: {}, template: {}}}").unwrap()
     }
 
     #[test]
@@ -418,11 +418,11 @@ mod tests {
             "{{metadata: {{name: shop}}, spec: {{replicas: 3, storage: {{size: 5Gi}}}}, status: {{replicas: 9000, \
              operation: {{type: Adopt, replicas: 9000, specGeneration: 1, startedAt: {time}, deadline: {time}, attempts: 0}}}}}}"
         );
-        let ensemble = Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap());
+        let ensemble = Ensemble::resolve(crate::tests::from_yaml(&manifest).unwrap());
         assert_eq!(ensemble.status.replicas, Some(32));
         assert_eq!(ordinals_without_claim(&ensemble, None, &BTreeMap::new()).len(), 32);
 
-        let set = serde_saphyr::from_str("{spec: {replicas: 9000, selector: {}, template: {}}}").unwrap();
+        let set = crate::tests::from_yaml("{spec: {replicas: 9000, selector: {}, template: {}}}").unwrap();
         let observation = Observation { stateful_set: Some(set), ..Observation::default() };
         assert_eq!(observation.replicas(), Some(32));
         let template = crate::ensemble::plan::template::WantedTemplate::of_spec(&ensemble);

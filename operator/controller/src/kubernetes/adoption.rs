@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     fn metadata(yaml: &str) -> ObjectMeta {
-        serde_saphyr::from_str(yaml).unwrap()
+        crate::tests::from_yaml(yaml).unwrap()
     }
 
     #[test]

@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn the_newest_refusal_of_the_current_template_is_reported() {
-        let events: Vec<Event> = serde_saphyr::from_str(
+        let events: Vec<Event> = crate::tests::from_yaml(
             r"
 - {metadata: {}, involvedObject: {}, reason: FailedCreate, message: quota, lastTimestamp: '2027-01-15T08:00:09Z'}
 - {metadata: {}, involvedObject: {}, reason: FailedCreate, message: limit, lastTimestamp: '2027-01-15T08:00:12Z'}
@@ -130,7 +130,7 @@ mod tests {
 ",
         )
         .unwrap();
-        let set: StatefulSet = serde_saphyr::from_str(
+        let set: StatefulSet = crate::tests::from_yaml(
             r"
 metadata:
   managedFields:
@@ -149,7 +149,7 @@ spec: {replicas: 3, selector: {}, template: {}}
         assert!(!lacks_any(&set, &pods([0, 1, 2])));
         let preparing = "{metadata: {}, status: {containerStatuses: [{name: zkd, image: i, imageID: '', ready: false, \
                          restartCount: 0, state: {waiting: {reason: ContainerCreating}}}]}}";
-        assert!(lacks_containers(&serde_saphyr::from_str(preparing).unwrap()));
+        assert!(lacks_containers(&crate::tests::from_yaml(preparing).unwrap()));
         assert!(!lacks_containers(&Pod::default()));
     }
 
@@ -157,7 +157,7 @@ spec: {replicas: 3, selector: {}, template: {}}
     async fn the_refusal_of_a_missing_claim_is_reported_also_after_a_change_of_the_template() {
         let set = "{metadata: {managedFields: [{manager: zke-operator, time: '2027-01-15T08:00:10Z'}]}, \
                    spec: {replicas: 1, selector: {}, template: {}}}";
-        let set: StatefulSet = serde_saphyr::from_str(set).unwrap();
+        let set: StatefulSet = crate::tests::from_yaml(set).unwrap();
         let of_claim = "create Claim data-zk-0 for Pod zk-0 in StatefulSet zk failed error: exceeded quota";
         let of_pod = "create Pod zk-0 in StatefulSet zk failed error: exceeded quota";
         for (message, claims, is_told) in [(of_claim, 0, true), (of_claim, 1, false), (of_pod, 0, false)] {

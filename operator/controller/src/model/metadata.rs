@@ -85,7 +85,7 @@ mod tests {
             "{{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {{name: shop, uid: u}}, \
              spec: {{replicas: 3, storage: {{size: 5Gi}}, {spec}}}}}"
         );
-        Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap())
+        Ensemble::resolve(crate::tests::from_yaml(&manifest).unwrap())
     }
 
     #[test]

@@ -79,11 +79,11 @@ mod tests {
     fn ensemble() -> Ensemble {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, \
                         metadata: {name: shop, namespace: retail, uid: u}, spec: {replicas: 3, storage: {size: 5Gi}}}";
-        Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap())
+        Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap())
     }
 
     fn ownership(metadata: &str) -> Ownership {
-        ensemble().ownership(&serde_saphyr::from_str(metadata).unwrap(), Some("set"))
+        ensemble().ownership(&crate::tests::from_yaml(metadata).unwrap(), Some("set"))
     }
 
     const LABELS: &str = "labels: {zkensemble.dev/name: shop, app.kubernetes.io/managed-by: zke-operator}";

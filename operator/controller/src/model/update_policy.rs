@@ -38,7 +38,7 @@ mod tests {
     fn members_restart_only_inside_a_window_of_its_time_zone() {
         let policy = |zone: &str| {
             let window = format!("{{schedule: '0 23 * * 6', duration: 2h, timeZone: {zone}}}");
-            serde_saphyr::from_str(&format!("maintenanceWindows: [{window}]")).unwrap()
+            crate::tests::from_yaml(&format!("maintenanceWindows: [{window}]")).unwrap()
         };
         let held =
             |zone, time: &str| hold(&policy(zone), format!("2027-01-{time}:00Z").parse().unwrap()).is_some();

@@ -65,7 +65,7 @@ mod tests {
         let ensemble = |auth: &str| {
             let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
                             spec: {replicas: 3, storage: {size: 5Gi}, tls: {client: {mode: Optional}}, auth: AUTH}}";
-            Ensemble::resolve(serde_saphyr::from_str(&manifest.replace("AUTH", auth)).unwrap())
+            Ensemble::resolve(crate::tests::from_yaml(&manifest.replace("AUTH", auth)).unwrap())
         };
         let both = "{requireAuthentication: true, requireClientCert: true}";
         for (before, held) in [
@@ -86,7 +86,7 @@ mod tests {
                 "{{metadata: {{name: shop, uid: u}}, spec: {{replicas: 3, storage: {{size: 5Gi}}, {access}}}, status: \
                  {{conditions: [{{type: Initialized, status: '{initialized}', lastTransitionTime: '2026-01-01T00:00:00Z'}}]}}}}"
             );
-            Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap())
+            Ensemble::resolve(crate::tests::from_yaml(&manifest).unwrap())
         };
         let access = "tls: {client: {mode: Required}}, auth: {requireClientCert: true}";
         for (initialized, held) in [("True", "requireClientCert"), ("False", "")] {

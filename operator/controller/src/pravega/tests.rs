@@ -6,7 +6,7 @@ use super::*;
 /// Returns the object that Solr's operator writes.
 fn of_solr() -> ZookeeperCluster {
     let mut cluster: ZookeeperCluster =
-        serde_saphyr::from_str(include_str!("../../../../e2e/tests/pravega/solr.yaml")).unwrap();
+        crate::tests::from_yaml(include_str!("../../../../e2e/tests/pravega/solr.yaml")).unwrap();
     cluster.metadata.uid = Some("1".to_owned());
     cluster
 }

@@ -112,7 +112,7 @@ spec:
   ensembleRef: {name: shop}
   schedule: 0 3 * * *
   template: {deadlineSeconds: 600, destination: {persistentVolumeClaim: {claimName: vault}}}"#;
-            let schedule = serde_saphyr::from_str(&format!("{manifest}\n  {field}\n")).unwrap();
+            let schedule = crate::tests::from_yaml(&format!("{manifest}\n  {field}\n")).unwrap();
             assert_eq!(due(&schedule, time(now)), expected.map(time), "{field} at {now}");
         }
     }

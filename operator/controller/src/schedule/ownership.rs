@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     fn schedule(uid: &str, when_deleted: &str) -> ZkBackupSchedule {
-        serde_saphyr::from_str(&format!(
+        crate::tests::from_yaml(&format!(
             r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackupSchedule
@@ -96,7 +96,7 @@ status: {{lastScheduleTime: "2026-06-01T03:00:20Z"}}
 
     /// A backup that release 0.1 created: only its owner connects it to the schedule.
     fn owned(uid: &str) -> ZkBackup {
-        serde_saphyr::from_str(&format!(
+        crate::tests::from_yaml(&format!(
             r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackup

@@ -191,7 +191,7 @@ mod tests {
     }
 
     fn schedule() -> ZkBackupSchedule {
-        serde_saphyr::from_str(
+        crate::tests::from_yaml(
             r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackupSchedule
@@ -206,7 +206,7 @@ spec:
     }
 
     fn backup(name: &str, phase: &str, completed: i64) -> ZkBackup {
-        serde_saphyr::from_str(&format!(
+        crate::tests::from_yaml(&format!(
             r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackup

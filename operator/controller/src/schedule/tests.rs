@@ -16,7 +16,7 @@ fn at(time: &str) -> Timestamp {
 }
 
 fn schedule(more: &str) -> ZkBackupSchedule {
-    serde_saphyr::from_str(&format!(
+    crate::tests::from_yaml(&format!(
         r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackupSchedule

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 fn script() -> String {
     let file = include_str!("../../../../examples/argocd-cm.yaml");
-    let config: ConfigMap = serde_saphyr::from_str(file).unwrap();
-    let kinds: Value = serde_saphyr::from_str(&config.data.unwrap()["resource.customizations"]).unwrap();
+    let config: ConfigMap = crate::tests::from_yaml(file).unwrap();
+    let kinds: Value = crate::tests::from_yaml(&config.data.unwrap()["resource.customizations"]).unwrap();
     kinds["zkensemble.dev/*"]["health.lua"].as_str().unwrap().to_owned()
 }
 

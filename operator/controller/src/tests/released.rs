@@ -86,7 +86,7 @@ where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + 'static,
 {
     let metadata = r#"metadata: {name: shop, namespace: retail, creationTimestamp: "2020-01-01T00:00:00Z"}"#;
-    let object: K = serde_saphyr::from_str(&format!("{metadata}{body}"))?;
+    let object: K = crate::tests::from_yaml(&format!("{metadata}{body}"))?;
     let (store, mut writer) = reflector::store();
     writer.apply_watcher_event(&Event::Apply(DeserializeGuard(Ok(object))));
     Ok(vec![store])

@@ -80,7 +80,7 @@ mod tests {
     fn the_secret_of_a_user_cannot_admit_the_certificate_of_another() {
         let [app, old] = ["app", "old"].map(|name| {
             let manifest = format!("{{metadata: {{name: {name}}}, spec: {{ensembleRef: {{name: zk}}}}}}");
-            serde_saphyr::from_str::<ZkUser>(&manifest).unwrap()
+            crate::tests::from_yaml::<ZkUser>(&manifest).unwrap()
         });
         let now = Timestamp::now();
         let data = with_certificate(&old, &Data::new(), &new_ca("ca", now).unwrap(), now).unwrap();

@@ -121,13 +121,13 @@ mod tests {
     #[test]
     fn a_user_is_ready_only_after_all_members_have_read_its_password() {
         let manifest = "{metadata: {name: app}, spec: {ensembleRef: {name: zk}, authentication: Password}}";
-        let user: ZkUser = serde_saphyr::from_str(manifest).unwrap();
+        let user: ZkUser = crate::tests::from_yaml(manifest).unwrap();
         let reason = |file: &str, access: &str| {
             let available =
                 serde_json::json!(condition(AVAILABLE, true, "", "", None, Time(Timestamp::UNIX_EPOCH)));
             let status = format!("{{conditions: [{available}], access: {access}}}");
             let (file, status) =
-                (serde_saphyr::from_str(file).unwrap(), serde_saphyr::from_str(&status).unwrap());
+                (crate::tests::from_yaml(file).unwrap(), crate::tests::from_yaml(&status).unwrap());
             let credential = Credential::Password { user: "app".into(), password: "new".into() };
             State::of(&user, Some(credential), &file, &status).reason_and_message(&user).0
         };

@@ -86,7 +86,7 @@ mod tests {
 
     fn object(namespace: &str, name: &str) -> ZkEnsemble {
         let metadata = format!("{{name: {name}, namespace: {namespace}, uid: u}}");
-        serde_saphyr::from_str(&format!(
+        crate::tests::from_yaml(&format!(
             "{{metadata: {metadata}, spec: {{replicas: 3, storage: {{size: 5Gi}}}}}}"
         ))
         .unwrap()
@@ -94,7 +94,7 @@ mod tests {
 
     fn foreign(name: &str, types: &str, selector: &str) -> NetworkPolicy {
         let spec = format!("{{policyTypes: [{types}], podSelector: {{{selector}}}}}");
-        serde_saphyr::from_str(&format!("{{metadata: {{name: {name}, namespace: retail}}, spec: {spec}}}"))
+        crate::tests::from_yaml(&format!("{{metadata: {{name: {name}, namespace: retail}}, spec: {spec}}}"))
             .unwrap()
     }
 
@@ -103,7 +103,7 @@ mod tests {
         let (shop, operator) = (Ensemble::resolve(object("retail", "shop")), OperatorPods::default());
         let mut observation = Observation::default();
         let pod = "{metadata: {labels: {zkensemble.dev/name: shop, set-by: webhook}}}";
-        observation.pods.insert(0, serde_saphyr::from_str(pod).unwrap());
+        observation.pods.insert(0, crate::tests::from_yaml(pod).unwrap());
         let pods = member_labels(&shop, &WantedTemplate::of_spec(&shop).pods, &observation);
         for (types, selector, rules) in [
             ("Ingress", "", 2),

@@ -24,7 +24,7 @@ spec:
 "#;
 
 fn ensemble(manifest: &str) -> Ensemble {
-    Ensemble::resolve(serde_saphyr::from_str::<ZkEnsemble>(manifest).unwrap())
+    Ensemble::resolve(crate::tests::from_yaml::<ZkEnsemble>(manifest).unwrap())
 }
 
 fn render(ensemble: &Ensemble) -> String {

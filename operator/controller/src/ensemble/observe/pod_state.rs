@@ -167,7 +167,7 @@ mod tests {
         let manifest = format!(
             "{{metadata: {{uid: {uid}, labels: {{controller-revision-hash: zk-1}}}}, status: {status}}}"
         );
-        BTreeMap::from([(0, serde_saphyr::from_str(&manifest).unwrap())])
+        BTreeMap::from([(0, crate::tests::from_yaml(&manifest).unwrap())])
     }
 
     /// The kubelet's clock has no influence, even if it is wrong by years.

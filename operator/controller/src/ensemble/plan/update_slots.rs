@@ -90,7 +90,7 @@ mod tests {
         let manifest = "{metadata: {name: zk}, spec: {replicas: 3, storage: {size: 5Gi}}, status: {operation: \
                         {type: Update, replicas: 3, specGeneration: 1, attempts: 0, \
                         startedAt: '2027-01-01T00:00:00Z', deadline: '2027-01-02T00:00:00Z'}}}";
-        let ensemble = crate::model::ensemble::Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let ensemble = crate::model::ensemble::Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap());
         let needs_slot = |time: &str| ensemble.is_updating(format!("2027-01-01T{time}:00Z").parse().unwrap());
         assert_eq!(["01:59", "02:00"].map(needs_slot), [true, false]);
     }

@@ -99,7 +99,7 @@ mod tests {
     fn ensemble() -> Ensemble {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
                         spec: {replicas: 3, storage: {size: 5Gi, retention: {whenDeleted: Delete}}}}";
-        Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap())
+        Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap())
     }
 
     #[test]
@@ -119,13 +119,13 @@ mod tests {
         let mut ensemble = ensemble();
         let mut claim = PersistentVolumeClaim::default();
         claim.metadata.name = Some(ensemble.names.claim(0));
-        claim.spec = Some(serde_saphyr::from_str("{storageClassName: fast}").unwrap());
+        claim.spec = Some(crate::tests::from_yaml("{storageClassName: fast}").unwrap());
         assert!(!is_own(&ensemble, &claim), "it does not have the labels");
         claim.metadata.labels = Some(ensemble.names.labels());
         assert!(!is_own(&ensemble, &claim), "a user has created it, perhaps from a snapshot");
         claim.annotations_mut().insert(CREATED_FOR_ANNOTATION.to_owned(), "/5Gi/".to_owned());
         assert!(is_own(&ensemble, &claim));
-        claim.spec = Some(serde_saphyr::from_str("{storageClassName: fast, volumeName: v}").unwrap());
+        claim.spec = Some(crate::tests::from_yaml("{storageClassName: fast, volumeName: v}").unwrap());
         assert!(!is_own(&ensemble, &claim), "its volume existed before, and may hold data");
         claim
             .annotations_mut()

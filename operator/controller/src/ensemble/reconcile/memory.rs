@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn a_short_loss_of_the_lease_does_not_delay_a_replacement() {
         let manifest = "{metadata: {name: zk, namespace: shop}, spec: {replicas: 3, storage: {size: 1Gi}}}";
-        let ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let ensemble = Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap());
         let (template, now) = (WantedTemplate::of_spec(&ensemble), (Instant::now(), Timestamp::UNIX_EPOCH));
         let mut observed =
             Observation::default().observed(&ensemble, &template, EnsembleId(1), &PodClocks::default(), now);

@@ -142,7 +142,7 @@ spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
 
     #[test]
     fn job_commands_name_the_archive_and_the_target_disk() {
-        let ensemble = Ensemble::resolve(serde_saphyr::from_str(MANIFEST).unwrap());
+        let ensemble = Ensemble::resolve(crate::tests::from_yaml(MANIFEST).unwrap());
         let files = on_claim("backups", "nightly/0a/b.zks", Some("ab".repeat(32)));
         let sha256 = format!("--sha256 {}", "ab".repeat(32));
         assert_eq!(
@@ -161,7 +161,7 @@ spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
 
     #[test]
     fn jobs_read_the_claims_of_a_zookeeper_server_and_cannot_change_them() {
-        let ensemble = Ensemble::resolve(serde_saphyr::from_str(MANIFEST).unwrap());
+        let ensemble = Ensemble::resolve(crate::tests::from_yaml(MANIFEST).unwrap());
         let server = |log: Option<&str>| {
             let claim_name = "data-old-0".to_owned();
             ServerClaim { claim_name, log_claim_name: log.map(str::to_owned), accept_loss_after: None }

@@ -79,10 +79,10 @@ mod tests {
                 "{{apiVersion: zkensemble.dev/v1alpha1, kind: ZkBackup, metadata: {{name: first, uid: {uid}}}, \
                  spec: {{ensembleRef: {{name: zk}}, destination: {{persistentVolumeClaim: {{claimName: v}}}}}}}}"
             );
-            serde_saphyr::from_str::<ZkBackup>(&manifest).unwrap()
+            crate::tests::from_yaml::<ZkBackup>(&manifest).unwrap()
         });
         let bootstrap = format!("{{restore: {restore}}}");
-        Source::of(&serde_saphyr::from_str(&bootstrap).unwrap(), backup.as_ref())
+        Source::of(&crate::tests::from_yaml(&bootstrap).unwrap(), backup.as_ref())
     }
 
     #[test]
@@ -100,7 +100,7 @@ mod tests {
             let bootstrap = format!(
                 "{{import: {{servers: 3, persistentVolumeClaims: [{{claimName: {one}}}, {{claimName: {other}}}]}}}}"
             );
-            Source::of(&serde_saphyr::from_str(&bootstrap).unwrap(), None)
+            Source::of(&crate::tests::from_yaml(&bootstrap).unwrap(), None)
         };
         let mark = import(["data-old-0", "data-old-1"]).mark().unwrap();
         assert!(import(["data-old-1", "data-old-0"]).is_of(&mark));

@@ -71,7 +71,7 @@ status:
   - {{type: Ready, status: "False", reason: NoSpace, message: "the volume is full", lastTransitionTime: "{completed}"}}
 "#
         );
-        serde_saphyr::from_str(&manifest).unwrap()
+        crate::tests::from_yaml(&manifest).unwrap()
     }
 
     fn reported(status: &mut ZkEnsembleStatus, backups: &[ZkBackup]) -> Option<(String, String)> {

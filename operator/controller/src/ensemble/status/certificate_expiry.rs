@@ -72,7 +72,7 @@ mod tests {
         let _registered = metrics.register(CertificateExpiry::new(vec![store]).unwrap()).unwrap();
         assert!(!metrics.render().unwrap().contains(NAME), "nothing is no figure");
 
-        let ensemble: ZkEnsemble = serde_saphyr::from_str(
+        let ensemble: ZkEnsemble = crate::tests::from_yaml(
             r#"
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkEnsemble

@@ -216,7 +216,7 @@ mod tests {
     use crate::text::LENGTH_MAX;
 
     fn said(status: &str) -> Option<String> {
-        of_pod(&serde_saphyr::from_str(&format!("{{metadata: {{name: zk-0}}, status: {status}}}")).unwrap())
+        of_pod(&crate::tests::from_yaml(&format!("{{metadata: {{name: zk-0}}, status: {status}}}")).unwrap())
     }
 
     fn container(state: &str) -> Option<String> {
@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn a_node_that_does_not_confirm_a_pod_deletion_is_named() {
         let pod =
-            serde_saphyr::from_str("{metadata: {name: zk-0}, spec: {nodeName: rack-7, containers: []}}")
+            crate::tests::from_yaml("{metadata: {name: zk-0}, spec: {nodeName: rack-7, containers: []}}")
                 .unwrap();
         let said = |second| {
             describe_terminating(&pod, Timestamp::UNIX_EPOCH, Timestamp::from_second(second).unwrap())
@@ -274,7 +274,7 @@ mod tests {
                 "{{metadata: {{finalizers: [example.com/x]}}, spec: {{nodeName: rack-7, containers: []}}, \
                  status: {{phase: {phase}}}}}"
             );
-            let pod: Pod = serde_saphyr::from_str(&manifest).unwrap();
+            let pod: Pod = crate::tests::from_yaml(&manifest).unwrap();
             describe_terminating(&pod, Timestamp::UNIX_EPOCH, Timestamp::from_second(300).unwrap())
         };
         for ended in ["Succeeded", "Failed"].map(said) {

@@ -31,7 +31,7 @@ status:
 "#;
 
 fn ensemble() -> Ensemble {
-    Ensemble::resolve(serde_saphyr::from_str::<ZkEnsemble>(MANIFEST).unwrap())
+    Ensemble::resolve(crate::tests::from_yaml::<ZkEnsemble>(MANIFEST).unwrap())
 }
 
 /// Returns the next status if the StatefulSet has the spec's own template.
@@ -131,7 +131,7 @@ fn members_that_serve_another_ensemble_do_not_make_this_one_available() {
 fn a_broken_sidecar_degrades_an_ensemble() {
     let mut observation = observation(&[0, 1, 2]);
     let pod = "status: {containerStatuses: [{name: agent, state: {waiting: {reason: ErrImagePull}}}]}";
-    observation.pods.insert(2, serde_saphyr::from_str(pod).unwrap());
+    observation.pods.insert(2, crate::tests::from_yaml(pod).unwrap());
     let status = next(&ensemble(), &observation, &Decision::Done, now());
     assert!(conditions(&status).contains(&("Ready", "False", "MembersNotReady")), "{status:?}");
     let degraded = status.conditions.iter().find(|condition| condition.type_ == "Degraded").unwrap();
@@ -145,7 +145,7 @@ fn members_whose_writes_are_stalled_are_reported_while_their_pods_are_not_ready(
         let pod = format!("status: {{conditions: [{{type: Ready, status: '{ready}'}}]}}");
         for ordinal in stalled {
             observation.answers.get_mut(ordinal).unwrap().stalled_reason = "the volume is full".to_owned();
-            observation.pods.insert(*ordinal, serde_saphyr::from_str(&pod).unwrap());
+            observation.pods.insert(*ordinal, crate::tests::from_yaml(&pod).unwrap());
         }
         next(&ensemble(), &observation, &Decision::Done, now())
     };
@@ -186,7 +186,7 @@ fn a_claim_that_requests_more_than_its_volume_has_is_reported() {
     for (requested, reason) in [("5Gi", "AsSpecified"), ("20Gi", "ExpansionPending")] {
         let mut observation = observation(&[0, 1, 2]);
         let set = "spec: {replicas: 3, selector: {}, template: {}}";
-        observation.stateful_set = Some(serde_saphyr::from_str(set).unwrap());
+        observation.stateful_set = Some(crate::tests::from_yaml(set).unwrap());
         let claim = serde_json::json!({
             "spec": {"resources": {"requests": {"storage": requested}}},
             "status": {"capacity": {"storage": "5Gi"}},
@@ -205,7 +205,7 @@ fn a_claim_that_requests_more_than_its_volume_has_is_reported() {
 fn the_claims_of_pods_that_an_interrupted_scale_up_has_added_are_not_orphaned() {
     let mut observation = observation(&[0, 1, 2]);
     let set = "spec: {replicas: 5, selector: {}, template: {}}";
-    observation.stateful_set = Some(serde_saphyr::from_str(set).unwrap());
+    observation.stateful_set = Some(crate::tests::from_yaml(set).unwrap());
     for ordinal in 0..6 {
         let claim = serde_json::json!({"metadata": {
             "name": format!("data-shop-{ordinal}"),
@@ -304,7 +304,7 @@ fn a_failed_template_is_reported_with_its_reason_until_the_spec_changes() {
     ensemble.status = next(&ensemble, &observation(&[0, 1, 2]), &Decision::Act(Step::Begin(update)), now());
     let mut broken = observation(&[0, 1]);
     let pod = "{metadata: {labels: {controller-revision-hash: shop-2}}, status: {phase: Pending, containerStatuses: [{name: zkd, image: i, imageID: '', ready: false, restartCount: 0, state: {waiting: {reason: ImagePullBackOff, message: not found}}}]}}";
-    broken.pods.insert(2, serde_saphyr::from_str(pod).unwrap());
+    broken.pods.insert(2, crate::tests::from_yaml(pod).unwrap());
     let put_back = Step::PutBack { failed: Revision("shop-2".to_owned()), good };
     ensemble.status = next(&ensemble, &broken, &Decision::Act(put_back), now());
     let wait = Decision::Wait(Reason::CanaryFailed);
@@ -445,7 +445,7 @@ fn an_ensemble_with_a_new_spec_is_not_ready_until_the_plan_is_done() {
 fn one_missed_answer_of_a_ready_pod_is_not_reported_yet() {
     let ready = "{metadata: {name: p}, status: {conditions: [{type: Ready, status: 'True'}]}}";
     let mut seen = observation(&[0, 1]);
-    seen.pods.insert(2, serde_saphyr::from_str(ready).unwrap());
+    seen.pods.insert(2, crate::tests::from_yaml(ready).unwrap());
     let mut ensemble = ensemble();
     assert!(needs_confirmation(&ensemble, &seen, &[2]));
     assert!(!needs_confirmation(&ensemble, &seen, &[]), "it was asked again");

@@ -98,7 +98,7 @@ mod tests {
         let manifest = format!(
             "{{metadata: {{name: zk, annotations: {{{annotations}}}}}, spec: {{selector: {{}}, template: {pods}}}}}"
         );
-        serde_saphyr::from_str(&manifest).unwrap()
+        crate::tests::from_yaml(&manifest).unwrap()
     }
 
     #[test]

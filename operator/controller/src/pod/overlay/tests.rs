@@ -8,7 +8,7 @@ fn merged(overlay: &str) -> Result<Leaves, String> {
     let manifest = format!(
         "{{metadata: {{name: shop}}, spec: {{replicas: 3, storage: {{size: 5Gi}}, podTemplate: {{{overlay}}}}}}}"
     );
-    let template = Template::try_render(&Ensemble::resolve(serde_saphyr::from_str(&manifest).unwrap()));
+    let template = Template::try_render(&Ensemble::resolve(crate::tests::from_yaml(&manifest).unwrap()));
     template.map(|template| leaves(&json!(template.pods))).map_err(|error| error.to_string())
 }
 

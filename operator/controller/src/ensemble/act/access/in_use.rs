@@ -65,7 +65,7 @@ mod tests {
 
     fn ensemble(access: &str) -> Ensemble {
         let manifest = "{metadata: {name: shop, uid: u}, spec: {ACCESS replicas: 3, storage: {size: 5Gi}}}";
-        Ensemble::resolve(serde_saphyr::from_str(&manifest.replace("ACCESS", access)).unwrap())
+        Ensemble::resolve(crate::tests::from_yaml(&manifest.replace("ACCESS", access)).unwrap())
     }
 
     fn running(ensemble: &Ensemble) -> Observation {

@@ -121,7 +121,7 @@ mod tests {
     fn an_ensemble_does_not_become_ready_while_its_secret_cannot_be_updated() {
         let manifest = "{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {name: shop, uid: u}, \
                         spec: {replicas: 3, storage: {size: 5Gi}, auth: {}}}";
-        let mut ensemble = Ensemble::resolve(serde_saphyr::from_str(manifest).unwrap());
+        let mut ensemble = Ensemble::resolve(crate::tests::from_yaml(manifest).unwrap());
         let now = Timestamp::now();
         let ready = ZkEnsembleStatus {
             observed_generation: Some(ensemble.generation),

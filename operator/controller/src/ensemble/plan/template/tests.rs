@@ -51,7 +51,7 @@ impl Cluster {
              metadata: {{name: shop, namespace: retail, uid: u, generation: 4}}, \
              spec: {{replicas: 3, version: 9.8.7, storage: {{size: 5Gi}}, {spec}}}}}"
         );
-        let object: ZkEnsemble = serde_saphyr::from_str(&manifest).unwrap();
+        let object: ZkEnsemble = crate::tests::from_yaml(&manifest).unwrap();
         Ensemble::resolve(ZkEnsemble { status: Some(self.status.clone()), ..object })
     }
 

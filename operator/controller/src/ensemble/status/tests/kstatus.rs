@@ -89,7 +89,7 @@ fn an_operation_is_in_progress_until_its_deadline() {
 fn an_ensemble_with_unreachable_members_is_in_progress() {
     let ready = "{metadata: {name: p}, status: {conditions: [{type: Ready, status: 'True'}]}}";
     let mut seen = observation(&[]);
-    seen.pods = (0..3).map(|ordinal| (ordinal, serde_saphyr::from_str(ready).unwrap())).collect();
+    seen.pods = (0..3).map(|ordinal| (ordinal, crate::tests::from_yaml(ready).unwrap())).collect();
     let wait = Decision::Wait(Reason::PodsPending { ordinals: vec![0, 1, 2] });
     let status = next(&ensemble(), &seen, &wait, now());
     assert_eq!(kstatus(4, &status), Verdict::InProgress, "{:?}", conditions(&status));

@@ -13,7 +13,7 @@ fn said(status: &ZkEnsembleStatus) -> String {
 }
 
 fn pod(status: &str) -> Pod {
-    serde_saphyr::from_str(&format!("{{metadata: {{name: p}}, status: {status}}}")).unwrap()
+    crate::tests::from_yaml(&format!("{{metadata: {{name: p}}, status: {status}}}")).unwrap()
 }
 
 fn new_ensemble() -> Ensemble {
@@ -51,7 +51,7 @@ fn claims_without_a_volume_are_reported_with_the_reason() {
 #[test]
 fn a_label_that_was_removed_from_a_pod_is_named() {
     let names = ensemble().names;
-    let mut running: Pod = serde_saphyr::from_str("{metadata: {name: shop-2}}").unwrap();
+    let mut running: Pod = crate::tests::from_yaml("{metadata: {name: shop-2}}").unwrap();
     let mut labels = names.selector();
     running.metadata.labels = Some(labels.clone());
     assert_eq!(describe_missing(&names, &running), None);
@@ -90,7 +90,7 @@ fn additions_to_the_pod_template_are_reported_with_their_field_manager() {
     );
     let mut seen = observed(json!({"f:template": {"f:spec": variable("ZKD_SKIP_ACL")}}));
     let claim = "{spec: {resources: {requests: {storage: 20Gi}}}, status: {capacity: {storage: 5Gi}}}";
-    seen.claims.insert(0, serde_saphyr::from_str(claim).unwrap());
+    seen.claims.insert(0, crate::tests::from_yaml(claim).unwrap());
     let both = said(&next(&ensemble(), &seen, &Decision::Done, now()));
     assert!(both.contains("set by kubectl-set") && both.contains("requests 20Gi and has 5Gi"), "{both}");
     // `kubectl scale`, `kubectl rollout restart`, and a restore of the set from a backup.
@@ -111,7 +111,7 @@ fn the_api_server_refuses_the_pod_of_a_member() {
                    per Container is 512Mi, but limit is 600Mi";
     seen.warnings.pods = Some(refused.to_owned());
     seen.stateful_set =
-        Some(serde_saphyr::from_str("{spec: {replicas: 3, selector: {}, template: {}}}").unwrap());
+        Some(crate::tests::from_yaml("{spec: {replicas: 3, selector: {}, template: {}}}").unwrap());
     let status = next(&ensemble(), &seen, &Decision::Wait(Reason::PodsPending { ordinals: vec![2] }), now());
     assert_eq!(
         said(&status),
@@ -145,7 +145,7 @@ fn ready_pods_that_the_operator_cannot_reach_are_reported_as_unreachable_not_los
     );
     let policies = "[{metadata: {name: deny-all}, spec: {podSelector: {}}}, \
                     {metadata: {name: web}, spec: {podSelector: {matchLabels: {app: web}}}}]";
-    seen.policies.0 = serde_saphyr::from_str(policies).unwrap();
+    seen.policies.0 = crate::tests::from_yaml(policies).unwrap();
     seen.silent.values_mut().for_each(|cause| *cause = "a long cause ".repeat(50));
     let named = said(&next(&ensemble(), &seen, &wait, now()));
     assert!(named.lines().all(|line| line.contains("that select it (deny-all)")), "{named}");
