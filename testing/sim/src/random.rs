@@ -53,11 +53,11 @@ impl Outcome {
         self.lines.contains(&Line::FirstApplied(kind))
     }
 
-    /// Returns the number of notes that begin with this text.
-    pub(crate) fn notes(&self, start: &str) -> usize {
+    /// Returns the number of notes that contain this text.
+    pub fn notes(&self, text: &str) -> usize {
         self.lines
             .iter()
-            .filter(|line| matches!(line, Line::Note { what, .. } if what.starts_with(start)))
+            .filter(|line| matches!(line, Line::Note { what, .. } if what.contains(text)))
             .count()
     }
 }
@@ -70,8 +70,12 @@ pub fn run(seed: u64) -> Outcome {
 /// Like [`run`], with this habit for the clients that write.
 pub fn run_with(seed: u64, writers: Habit) -> Outcome {
     let mut random = StdRng::seed_from_u64(seed);
-    let options = options(&mut random);
-    let shape = Shape::draw(&mut random);
+    let mut options = options(&mut random);
+    let mut shape = Shape::draw(&mut random);
+    if writers == Habit::Keeper {
+        // A run has too few entries for a purge by their number, so only a limit in bytes causes snapshot transfers.
+        (options.snapshot_log_bytes, shape.segment_bytes) = (Some(4 << 10), 4 << 10);
+    }
     judged(seed, options, move |world| story(world, shape, writers))
 }
 
@@ -158,8 +162,6 @@ fn options(random: &mut StdRng) -> Options {
     Options {
         session_timeout_ms_min: 2_000,
         container_check_interval_ms: 500,
-        // In most runs, snapshots are taken, the log is purged, and members that were down get a
-        // snapshot.
         snapshot_entries: Some(random.random_range(if rare { 2_000..4_000 } else { 40..400 })),
         keep_entries: random.random_range(20..100),
         ..Options::default()

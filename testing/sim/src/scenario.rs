@@ -16,7 +16,7 @@ use crate::random::{self, Outcome};
 pub enum Scenario {
     /// Random clients under random faults.
     Clients,
-    /// The same, with the writes of ClickHouse Keeper.
+    /// The same, with the writes of ClickHouse Keeper, and with logs so short that members need snapshots.
     KeeperClients,
     /// Restores of subtrees.
     Subtree,

@@ -49,12 +49,19 @@ fn run_all(scenario: Scenario, default_count: u64) {
     let seeds = seeds(default_count);
     let has_defaults = (1..=default_count).all(|seed| seeds.contains(&seed));
     let mut missing: Vec<_> = kinds::required_of(scenario).filter(|_| has_defaults).collect();
+    let mut lacks_transfer = has_defaults && scenario == Scenario::KeeperClients;
     let mut failed = Vec::new();
     for seed in seeds {
         let begun = Instant::now();
         let outcome = scenario.run(seed);
         missing.retain(|kind| !outcome.has_applied(kind));
-        println!("{scenario:?}, seed {seed}: {} ({} ms)", outcome.summary, begun.elapsed().as_millis());
+        let transfers = outcome.notes("installed a snapshot");
+        lacks_transfer &= transfers == 0;
+        println!(
+            "{scenario:?}, seed {seed}: {}; {transfers} snapshots installed ({} ms)",
+            outcome.summary,
+            begun.elapsed().as_millis()
+        );
         if !outcome.findings.is_empty() {
             println!("{outcome}");
             failed.push(seed);
@@ -62,6 +69,7 @@ fn run_all(scenario: Scenario, default_count: u64) {
     }
     assert!(failed.is_empty(), "seeds {failed:?} failed; their records are above");
     assert!(missing.is_empty(), "no run of {scenario:?} has applied {missing:?}");
+    assert!(!lacks_transfer, "no run of {scenario:?} has transferred a snapshot");
 }
 
 #[test]
