@@ -83,7 +83,7 @@ pub const STAGES: [Long; 28] = [
     long(ClickHouse, 5, SERVER, "server/wire/src/keeper server/front/src/requests/keeper
         server/tree/src/state/transaction/keeper server/zkd/src/existing_data/keeper_node e2e/tests/clickhouse
         docs/tasks/clickhouse"),
-    long(Simulation, 6, SERVER, "server/tree/src/ server/storage/src/ server/consensus/ server/front/ testing/sim/
+    long(Simulation, 9, SERVER, "server/tree/src/ server/storage/src/ server/consensus/ server/front/ testing/sim/
         testing/check/ testing/handle/ docs/internals/simulation"),
     long(Kazoo, 4, SERVER, "server/wire/src/ server/front/ e2e/kazoo/ xtask/src/kazoo"),
     long(ZookeeperTests, 12, SERVER, "testing/zookeeper-tests/ xtask/src/zookeeper_tests"),

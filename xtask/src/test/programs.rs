@@ -17,6 +17,9 @@ use super::output::block;
 use super::parallel;
 use super::stage::LIMIT;
 
+/// Cargo's option for an unoptimised simulation. The optimisation would take longer than the few seeds of the quick tests.
+pub const PLAIN_SIMULATION: &str = "--config=profile.dev.package.zke-sim.opt-level=0";
+
 #[derive(Debug, Clone, PartialEq)]
 pub struct Test {
     /// The name of the program, `::`, and the name of the test in it.
@@ -31,6 +34,7 @@ pub struct Test {
 pub fn list(checkout: &Checkout, targets: &[&str]) -> Result<Vec<Test>> {
     let build = cargo(checkout)
         .args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"])
+        .arg(PLAIN_SIMULATION)
         .args(targets.iter().flat_map(|name| ["--test", name]));
     let messages = build.within(LIMIT).output().context("build the tests")?;
     let mut tests = Vec::new();

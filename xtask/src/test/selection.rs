@@ -157,7 +157,7 @@ mod tests {
             .unwrap()
             .stages
         };
-        assert_eq!(stages("testing/sim/src/lib.rs"), [Images, Compile, Simulation]);
+        assert_eq!(stages("testing/torture/src/lib.rs"), [Images, Compile, Torture]);
         assert_eq!(stages("LICENSE"), []);
     }
 }

@@ -28,6 +28,8 @@ pub enum Stage {
     Features,
     /// Long: check that the fuzz targets compile.
     Fuzz,
+    /// Long: run the whole simulation, with its scripts and mutants.
+    Simulation,
     /// Long: start and stop the local Kubernetes, also when a start is interrupted.
     LifeCycle,
     /// Long: install from a registry into an empty cluster, as the manual says.
@@ -56,8 +58,6 @@ pub enum Stage {
     Kerberos,
     /// Run a few random seeds of the simulation.
     Seeds,
-    /// Long: run the whole simulation, with its scripts and mutants.
-    Simulation,
     /// Run the unit tests, and the tests of whole libraries.
     Unit,
     /// Test the client protocol, three real servers with a client library, and the fixtures of the releases.
@@ -141,12 +141,11 @@ impl Stage {
     pub fn use_of_machine(self) -> Use {
         use Stage::*;
         match self {
-            Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features | Fuzz => {
-                Use::AllCores
-            }
+            Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features | Fuzz
+            | Simulation => Use::AllCores,
             LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
             | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
-            Seeds | Simulation => Use::SpareTime,
+            Seeds => Use::SpareTime,
             Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
             | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Release
             | Tools => Use::Servers,

@@ -51,7 +51,7 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
         }
         Stage::Images => up::build(checkout, progress).map(drop),
         Stage::Compile => {
-            cargo_test(checkout, &["--no-run"])?;
+            cargo_test(checkout, &["--no-run", programs::PLAIN_SIMULATION])?;
             contents::check(&programs::list(checkout, &[])?)
         }
         Stage::Lints => run_cargo(
@@ -106,7 +106,8 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             on_cluster(2)
         }
         Stage::ClickHouse | Stage::Release | Stage::Tools => each(1),
-        Stage::Seeds | Stage::Simulation => {
+        Stage::Simulation => cargo_test(checkout, &["--test=sim"]),
+        Stage::Seeds => {
             nice(LOWEST_PRIORITY).context("lower the priority")?;
             in_groups(1)
         }
