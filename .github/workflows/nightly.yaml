@@ -19,6 +19,7 @@ jobs:
         - git-ops
         - cluster
         - upgrade
+        - old-upgrade
         - ensembles
         - tasks
         - restores
@@ -44,7 +45,7 @@ jobs:
     timeout-minutes: 120
     env: {CARGO_INCREMENTAL: 0}
     steps:
-    # The stage upgrade builds released commits.
+    # The upgrade stages build released commits.
     - uses: actions/checkout@v5
       with: {persist-credentials: false, fetch-depth: 0}
     - uses: actions/setup-go@v6

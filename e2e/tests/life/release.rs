@@ -31,7 +31,7 @@ fn an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load() -> Re
 
 /// This release has a lower apply level, and its operator wrote other objects.
 #[test]
-#[ignore = "needs the local cluster and the Git history: cargo xtask test --only upgrade"]
+#[ignore = "needs the local cluster and the Git history: cargo xtask test --only old-upgrade"]
 fn an_ensemble_of_0_1_0_is_upgraded_and_reverted_under_load() -> Result<()> {
     upgrade_from(RELEASES[1], "from-old-release")
 }

@@ -42,6 +42,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
         ],
     ),
     (Upgrade, &["e2e::life::release::"]),
+    (OldUpgrade, &["e2e::life::release::an_ensemble_of_0_1_0"]),
     (Ensembles, &["e2e::operations::", "e2e::ensemble::", "e2e::pods::", "e2e::fields::"]),
     (Tasks, &["e2e::documents::", "cli::zke::", "e2e::backup::", "e2e::monitoring::"]),
     (Restores, &["e2e::restore::", KILLED_RESTORE]),

@@ -25,7 +25,7 @@ const CLUSTER: &str =
     server/net/ server/keys/ server/zkd/src/ xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
-pub const STAGES: [Long; 28] = [
+pub const STAGES: [Long; 29] = [
     long(Features, 5, "", "xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
         server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
@@ -40,7 +40,7 @@ pub const STAGES: [Long; 28] = [
         e2e/tests/quickstart e2e/tests/pods/placement e2e/tests/life/limits e2e/tests/life/replace e2e/tests/operations
         e2e/tests/ensemble"),
     // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.
-    long(Upgrade, 16, CLUSTER, "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot
+    long(Upgrade, 12, CLUSTER, "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot
         server/tree/src/digest server/tree/src/tree/record server/tree/src/acl/list_record server/tree/src/state/follow/codec
         server/tree/src/tree/node_digest
         server/tree/src/state/subtree/runs server/storage/src/ server/backups/src/archive server/backups/src/encryption
@@ -50,6 +50,7 @@ pub const STAGES: [Long; 28] = [
         operator/controller/src/pod operator/controller/src/ensemble/earlier_releases
         operator/controller/src/ensemble/plan/upgrade operator/controller/src/ensemble/reconcile/upgrade_backup
         testing/releases/ e2e/tests/life/release docs/tasks/upgrade"),
+    long(OldUpgrade, 16, CLUSTER, "operator/controller/src/ensemble/earlier_releases e2e/tests/life/release"),
     long(Ensembles, 16, CLUSTER, "operator/plan/src/ operator/controller/src/ensemble operator/controller/src/pod
         operator/api/tests/refusals/ charts/zke/ examples/compose e2e/tests/operations e2e/tests/ensemble e2e/tests/pods
         e2e/tests/fields"),

@@ -96,11 +96,11 @@ impl Machine {
                 Some("its build of SeaweedFS needs amd64".to_owned())
             }
             GitOps if !cfg!(target_arch = "x86_64") => Some("its build of Argo CD needs amd64".to_owned()),
-            Upgrade if !self.has_releases => Some(
+            Upgrade | OldUpgrade if !self.has_releases => Some(
                 "it needs the released commits; in a shallow clone, run `git fetch --unshallow`".to_owned(),
             ),
-            Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks
-            | Restores | AddOns | TakeOver | Pravega | Kerberos => privileges("the local Kubernetes"),
+            Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles
+            | Tasks | Restores | AddOns | TakeOver | Pravega | Kerberos => privileges("the local Kubernetes"),
             Torture | PodBench | Disks | Tools => privileges("namespaces and mounts"),
             Buckets | Stores | ClickHouse | Release => {
                 (self.rights < Rights::Install).then(|| "it needs the right to install packages".to_owned())

@@ -98,8 +98,8 @@ mod tests {
         assert_eq!(
             order,
             [
-                LifeCycle, Install, GitOps, MainJob, Cluster, Upgrade, Ensembles, Tasks, Restores, AddOns,
-                TakeOver, Pravega, Kerberos
+                LifeCycle, Install, GitOps, MainJob, Cluster, Upgrade, OldUpgrade, Ensembles, Tasks,
+                Restores, AddOns, TakeOver, Pravega, Kerberos
             ]
         );
     }

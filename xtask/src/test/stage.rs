@@ -42,6 +42,8 @@ pub enum Stage {
     Cluster,
     /// Long: build the latest release from the Git history, and upgrade from it.
     Upgrade,
+    /// Long: build 0.1.0, which has a lower apply level, and upgrade from it.
+    OldUpgrade,
     /// Long: test the operations and the fields of ensembles.
     Ensembles,
     /// Long: test the manual's tasks, backups, alerts and zke on the local Kubernetes.
@@ -143,8 +145,8 @@ impl Stage {
         match self {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features | Fuzz
             | Simulation => Use::AllCores,
-            LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | Ensembles | Tasks | Restores
-            | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
+            LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles | Tasks
+            | Restores | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
             Seeds => Use::SpareTime,
             Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
             | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Release
@@ -157,6 +159,7 @@ impl Stage {
         matches!(
             self,
             Self::Upgrade
+                | Self::OldUpgrade
                 | Self::Ensembles
                 | Self::Tasks
                 | Self::Restores
