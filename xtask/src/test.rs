@@ -59,7 +59,7 @@ pub struct Options {
     /// Run only this stage. Can be repeated.
     #[arg(long, value_name = "STAGE", value_enum, group = "stages")]
     only: Vec<Stage>,
-    /// Run only the long stages that test the files which differ from this commit.
+    /// Run only the long stages that test the files changed since this commit.
     #[arg(long, value_name = "COMMIT", group = "stages")]
     changed_since: Option<String>,
     /// With --changed-since: run only as many stages as two slow cores finish in this time.
@@ -122,10 +122,10 @@ fn serve(checkout: &Checkout, request: &Request, options: &Options, progress: &P
         (Machine::observe(checkout)?, Revision::observe(checkout)?, Records::of(checkout));
     let history = records.history();
     let Selection { stages, skipped } = selection::select(request, &machine, &history, &now)?;
-    let age = |stage: &Stage| history[stage].age(&now);
+    let facts = |stage: &Stage| format!("{}{}", relevance(*stage, request), history[stage].age(&now));
     let outcome = if options.dry_run {
         for stage in &stages {
-            progress.say(&format!("  {:>10}  {} ({})", "would run", stage.name(), age(stage)));
+            progress.say(&format!("  {:>10}  {} ({})", "would run", stage.name(), facts(stage)));
         }
         Ok(())
     } else {
@@ -147,7 +147,10 @@ fn serve(checkout: &Checkout, request: &Request, options: &Options, progress: &P
         outcome.and(ended)
     };
     for (stage, reason) in skipped {
-        progress.say(&format!("  {:>10}  {}: {reason} ({})", "skipped", stage.name(), age(&stage)));
+        progress.say(&format!("  {:>10}  {}: {reason} ({})", "skipped", stage.name(), facts(&stage)));
+    }
+    if stages.is_empty() {
+        progress.say("There is no stage to run.");
     }
     if matches!(request, Request::Group(Group::Quick)) {
         progress.say(
@@ -156,6 +159,17 @@ fn serve(checkout: &Checkout, request: &Request, options: &Options, progress: &P
         progress.say("`cargo xtask test --all` runs every stage.");
     }
     outcome
+}
+
+/// Describes a long stage, so that the user can choose which ones to run.
+fn relevance(stage: Stage, request: &Request) -> String {
+    match (long::of(stage), request) {
+        (Some(long), Request::Changed(change)) if long.is_about(&change.files) => {
+            format!("main test of the change; {} min; ", long.minutes)
+        }
+        (Some(long), _) => format!("{} min; ", long.minutes),
+        (None, _) => String::new(),
+    }
 }
 
 fn report_times(stages: &[Stage], progress: &Progress) {

@@ -18,11 +18,11 @@ const fn long(stage: Stage, minutes: u32, uses: &'static str, subject: &'static 
 }
 
 /// The paths on which every stage depends.
-const COMMON: &str = "Cargo. rust-toolchain testing/kit/";
+const COMMON: &str = ".cargo/ Cargo. rust-toolchain testing/kit/";
 const SERVER: &str = "server/ client/ testing/client/";
 const CLUSTER: &str =
-    "operator/ crds/ charts/ e2e/src/ e2e/clients/ e2e/kubernetes/ examples/ cli/src/ server/admin/
-    server/net/ server/keys/ server/zkd/src/ xtask/src/up xtask/src/image";
+    "operator/ crds/ charts/ e2e/src/ e2e/clients/ e2e/kubernetes/ examples/ cli/src/ server/
+    xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
 pub const STAGES: [Long; 29] = [
@@ -40,17 +40,17 @@ pub const STAGES: [Long; 29] = [
         e2e/tests/quickstart e2e/tests/pods/placement e2e/tests/life/limits e2e/tests/life/replace e2e/tests/operations
         e2e/tests/ensemble"),
     // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.
-    long(Upgrade, 12, CLUSTER, "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot
-        server/tree/src/digest server/tree/src/tree/record server/tree/src/acl/list_record server/tree/src/state/follow/codec
-        server/tree/src/tree/node_digest
-        server/tree/src/state/subtree/runs server/storage/src/ server/backups/src/archive server/backups/src/encryption
-        server/backups/src/manifest server/consensus/proto/ server/consensus/src/types server/consensus/src/transport/link_frame
+    long(Upgrade, 12, CLUSTER, "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot server/tree/src/state
+        server/tree/src/digest server/tree/src/tree server/tree/src/acl server/storage/src/ server/backups/src/archive
+        server/backups/src/encryption server/backups/src/manifest server/consensus/proto/ server/consensus/src/types
+        server/consensus/src/transport server/consensus/src/handle/survey server/consensus/src/membership/probe
         server/consensus/src/membership/founding/frame server/consensus/src/snapshots/transfer_frame
         server/consensus/src/leadership/apply_level server/admin/proto/ crds/ charts/zke-operator/files/ operator/api/src/
         operator/controller/src/pod operator/controller/src/ensemble/earlier_releases
         operator/controller/src/ensemble/plan/upgrade operator/controller/src/ensemble/reconcile/upgrade_backup
         testing/releases/ e2e/tests/life/release docs/tasks/upgrade"),
-    long(OldUpgrade, 16, CLUSTER, "operator/controller/src/ensemble/earlier_releases e2e/tests/life/release"),
+    long(OldUpgrade, 16, CLUSTER, "server/tree/src/entries/level server/consensus/src/leadership/apply_level
+        operator/controller/src/ensemble/earlier_releases e2e/tests/life/release"),
     long(Ensembles, 16, CLUSTER, "operator/plan/src/ operator/controller/src/ensemble operator/controller/src/pod
         operator/api/tests/refusals/ charts/zke/ examples/compose e2e/tests/operations e2e/tests/ensemble e2e/tests/pods
         e2e/tests/fields"),
@@ -78,7 +78,8 @@ pub const STAGES: [Long; 29] = [
         server/zkd/src/config/follow server/zkd/src/commands/tail operator/api/src/follow operator/controller/src/pod/follow
         operator/controller/src/ensemble/status/follow cli/src/operate/take_over cli/tests/take_over docs/tasks/take-over"),
     long(Pravega, 12, CLUSTER, "operator/controller/src/pravega e2e/tests/pravega e2e/solr/ docs/tasks/pravega"),
-    long(Kerberos, 16, "server/front/src/auth server/zkd/src/config", "server/zkd/src/access server/zkd/src/config/kerberos
+    long(Kerberos, 16, CLUSTER, "operator/api/src/auth server/front/src/auth/sasl
+        server/front/src/connection/credentials server/zkd/src/access server/zkd/src/config/kerberos
         server/front/src/auth/kerberos operator/controller/src/pod/kerberos xtask/src/image/kerberos e2e/tests/kerberos
         e2e/kafka/ docs/tasks/kerberos"),
     long(ClickHouse, 5, SERVER, "server/wire/src/keeper server/front/src/requests/keeper
@@ -106,6 +107,10 @@ pub const STAGES: [Long; 29] = [
         docs/internals/release"),
     long(Tools, 1, "", "xtask/src/test/linters xtask/src/image server/net/src/accepted testing/kit/src/conda"),
 ];
+
+pub fn of(stage: Stage) -> Option<&'static Long> {
+    STAGES.iter().find(|long| long.stage == stage)
+}
 
 impl Long {
     /// Whether the stage is the main test of one of these files.
@@ -151,7 +156,7 @@ mod tests {
     }
 
     fn assert_is_about(stage: Stage, is_subject: impl Fn(&str) -> bool) {
-        let long = STAGES.iter().find(|long| long.stage == stage).unwrap();
+        let long = of(stage).unwrap();
         let mut files = files();
         files.retain(|file| file.contains("/src/") && file.ends_with(".rs") && is_subject(file));
         assert!(!files.is_empty(), "{stage:?}");
@@ -163,7 +168,7 @@ mod tests {
     fn the_help_marks_the_long_stages() {
         for stage in Stage::value_variants() {
             let help = stage.to_possible_value().unwrap().get_help().unwrap().to_string();
-            let is_listed = STAGES.iter().any(|long| long.stage == *stage);
+            let is_listed = of(*stage).is_some();
             assert_eq!(
                 [help.starts_with("Long: "), stage.group() == Group::Long],
                 [is_listed; 2],
@@ -197,9 +202,14 @@ mod tests {
 
     #[test]
     fn a_file_that_defines_an_apply_level_a_format_or_a_crd_selects_the_upgrade() {
-        for mark in ["APPLY_LEVEL: u32 =", "const FORMAT:", "const VERSION: u8", "group = \"zkensemble.dev\""]
-        {
-            let crates = "server/tree/ server/storage/ server/backups/ server/consensus/ operator/";
+        for mark in [
+            "APPLY_LEVEL: u32 =",
+            "const FORMAT:",
+            "const VERSION: u8",
+            "fn decode",
+            "group = \"zkensemble.dev\"",
+        ] {
+            let crates = "server/tree/ server/storage/ server/backups/ server/consensus/ operator/api/";
             assert_is_about(Upgrade, |file| covers(crates, &[file.to_owned()]) && read(file).contains(mark));
         }
     }

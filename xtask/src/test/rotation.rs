@@ -63,7 +63,7 @@ pub fn leave_out(
             left_out.push((long.stage, "it tests no changed file".to_owned()));
         } else if long.minutes > minutes {
             let start = if is_affected { "it tests changed files, but" } else { "it" };
-            left_out.push((long.stage, format!("{start} needs {} min with {minutes} left", long.minutes)));
+            left_out.push((long.stage, format!("{start} needs more than the {minutes} min left")));
         } else {
             minutes -= long.minutes;
         }

@@ -49,7 +49,7 @@ pub fn select(request: &Request, machine: &Machine, history: &History, now: &Rev
         bail!("cannot run the stage {}: {reason}", stage.name());
     }
     if let Request::Changed(change) = request {
-        selection.skip(rotation::leave_out(&selection.stages, change, history, now.commits));
+        selection.skip(rotation::leave_out(&selection.stages, change, history, now.turn()));
     }
     let has_tests = selection.stages.iter().any(|stage| stage.use_of_machine() != Use::AllCores);
     if has_tests && !matches!(request, Request::Only(_)) {
@@ -131,6 +131,16 @@ mod tests {
             assert_eq!(stages, [Compile, Seeds, Unit, Servers]);
             assert!(matches!(&skipped[..], [(Images, _), (MainJob, why)] if why.contains("needs root")));
         }
+    }
+
+    #[test]
+    fn clones_of_depth_one_rotate_too() {
+        let request = Request::Changed(Change { files: Vec::new(), minutes: 20, rotates: true });
+        let at = |commit: &str| {
+            let now = Revision { commit: commit.to_owned(), commits: 1, ..Revision::default() };
+            super::select(&request, &ROOT, &history::empty(), &now).unwrap().stages
+        };
+        assert_ne!(at("00000001"), at("0000000a"));
     }
 
     #[test]

@@ -21,6 +21,11 @@ pub struct Revision {
 }
 
 impl Revision {
+    /// A number that changes with each commit. A clone of depth 1 always counts one commit, so its id is used there.
+    pub fn turn(&self) -> usize {
+        if self.commits > 1 { self.commits } else { usize::from_str_radix(&self.commit, 16).unwrap_or(0) }
+    }
+
     /// Works without Git.
     pub fn observe(checkout: &Checkout) -> Result<Self> {
         let of_head = |arguments: [&str; 2]| git(checkout).args(arguments).arg("HEAD").output().ok();
@@ -48,7 +53,7 @@ impl Revision {
     }
 }
 
-/// Returns all files except for the results of builds, and hidden files other than those of CI. Works without Git.
+/// Returns all files except for the results of builds, and hidden files other than those of Cargo and CI. Works without Git.
 pub fn list(checkout: &Checkout) -> Result<Vec<PathBuf>> {
     let (mut folders, mut files) = (vec![PathBuf::new()], Vec::new());
     while let Some(folder) = folders.pop() {
@@ -58,7 +63,10 @@ pub fn list(checkout: &Checkout) -> Result<Vec<PathBuf>> {
             let (name, kind) = (entry.file_name(), entry.file_type()?);
             if name == "target"
                 || name == "__pycache__"
-                || name != ".ci" && name != ".github" && name.to_string_lossy().starts_with('.')
+                || name != ".ci"
+                    && name != ".github"
+                    && name != ".cargo"
+                    && name.to_string_lossy().starts_with('.')
             {
                 continue;
             }
@@ -72,10 +80,12 @@ pub fn list(checkout: &Checkout) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Returns the files that differ from a commit, including uncommitted and new ones.
+/// Returns the files that have changed since this branch left a commit, including uncommitted and new ones.
 pub fn changed_since(checkout: &Checkout, commit: &str) -> Result<Vec<String>> {
+    let fork = git(checkout).args(["merge-base", "--end-of-options", commit, "HEAD"]).output();
+    let base = fork.as_deref().map_or(commit, str::trim);
     let changed = git(checkout)
-        .args(["diff", "--name-only", "--no-renames", "-z", "--end-of-options", commit, "--"])
+        .args(["diff", "--name-only", "--no-renames", "-z", "--end-of-options", base, "--"])
         .output();
     let changed = changed
         .with_context(|| format!("cannot compare with {commit}; name a commit or branch of this clone"))?;
