@@ -14,7 +14,7 @@ pub enum Stage {
     Format,
     /// Lint: check the links of the manual, and the pages that code, charts and alerts name.
     Links,
-    /// Lint: check the licences and sources of dependencies.
+    /// Lint: check the licences and sources of dependencies, and the lock files.
     Dependencies,
     /// Build the images, and the programs of the local Kubernetes.
     Images,

@@ -24,6 +24,8 @@ const ENSEMBLES_AT_A_TIME: usize = 6;
 /// The number of programs of `cargo test` that run in parallel. The slow ones mostly wait for one server or ensemble.
 const PROGRAMS_AT_A_TIME: usize = 2;
 
+const FUZZ: [&str; 2] = ["--manifest-path", "fuzz/Cargo.toml"];
+
 const LOWEST_PRIORITY: i32 = 19;
 
 /// Runs the stage on this terminal.
@@ -47,7 +49,10 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
         Stage::Dependencies => {
             let deny = Program::new(python::cargo_deny(progress)?).directory(checkout.root()).args(DENY);
             ensure!(deny.within(LIMIT).shown()?, "a dependency violates deny.toml");
-            Ok(())
+            // Only long stages build these workspaces, so an outdated lock file would stay unnoticed.
+            [FUZZ, console::BROWSER].iter().try_for_each(|workspace| {
+                run_cargo(checkout, &[&["update", "--workspace", "--locked"][..], workspace].concat())
+            })
         }
         Stage::Images => up::build(checkout, progress).map(drop),
         Stage::Compile => {
@@ -149,14 +154,9 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
 fn check_fuzz_targets(checkout: &Checkout, progress: &Progress) -> Result<()> {
     packages::install_programs(&[("c++", "g++")], progress)?;
     let check = cargo(checkout)
-        .args([
-            "check",
-            "--locked",
-            "--manifest-path=fuzz/Cargo.toml",
-            "--config=profile.dev.debug=false",
-            "--target-dir",
-        ])
+        .args(["check", "--locked", "--config=profile.dev.debug=false", "--target-dir"])
         .arg(checkout.cargo_target().join("fuzz"))
+        .args(FUZZ)
         .env("RUSTFLAGS", "--cfg fuzzing");
     ensure!(check.within(LIMIT).shown()?, "the fuzz targets do not compile");
     Ok(())
