@@ -12,9 +12,9 @@ use zke_kit::ports::free_ports;
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::server::SERVE_LIMIT;
+use zke_kit::wait::wait_until;
 use zke_kit::{packages, python};
-
-use crate::scene::wait;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The flags of Chromium. The pipe makes it exit together with its driver. Names in `.test` stand for other websites.
@@ -59,7 +59,8 @@ impl Browser {
         let program = Program::from(attached()).args(["chromedriver", &format!("--port={port}")]);
         let chromedriver =
             Running(program.env("TMPDIR", folder.path()).spawn(&folder.path().join("log")).unwrap());
-        wait("chromedriver", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        wait_until("chromedriver listens", SERVE_LIMIT, || TcpStream::connect(("127.0.0.1", port)).is_ok())
+            .unwrap();
         let mut chromium = DesiredCapabilities::chrome();
         // Chromium cannot use its sandbox when it runs as root.
         for flag in FLAGS.into_iter().chain(rustix::process::geteuid().is_root().then_some("--no-sandbox")) {
