@@ -95,6 +95,7 @@ fn no_opcode_deletes_a_node_without_permission() {
         // The session is closed after that request, whatever it was.
         send(&mut stranger, 8, OpCode::CloseSession.number(), &[]);
         stranger.xids_to_the_end();
+        // This read also keeps the owner's session alive on a slow machine.
+        assert_eq!(raw::data_less_stat(owner.call(raw::get("/d/n"))).version, 0, "{op}");
     }
-    assert_eq!(raw::data_less_stat(owner.call(raw::get("/d/n"))).version, 0);
 }
