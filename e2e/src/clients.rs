@@ -75,6 +75,9 @@ pub fn image(checkout: &Checkout, python: &Python) -> Result<Image> {
     files.insert(description.interpreter.clone(), description.interpreter.clone());
     let binaries = files.values().filter(|file| is_binary(file, &description.interpreter));
     for library in shared_libraries(binaries)? {
+        // glibc loads this library only when a thread outlives the interpreter, and aborts if it is missing.
+        let unwinder = library.with_file_name("libgcc_s.so.1");
+        files.extend(unwinder.is_file().then(|| (unwinder.clone(), unwinder)));
         files.insert(library.clone(), library);
     }
     let interpreter = description.interpreter.to_str().context("a path that is not UTF-8")?;
