@@ -7,6 +7,7 @@ use zke_kit::progress::Progress;
 use zke_kit::wait::wait_for;
 
 use crate::clients::java_image;
+use crate::document::typed;
 use crate::ensemble::READY_LIMIT;
 use crate::scenario::{Scenario, python_pod_spec};
 
@@ -41,7 +42,7 @@ impl<'a> OldServers<'a> {
     }
 
     /// Creates the StatefulSet with this pod template, its headless Service, and a Service for each suffix of the name.
-    /// Returns when all pods run, which may be before they serve.
+    /// Returns when all servers have joined their ensemble. Before that, one of them may have no data.
     pub fn start(&self, mut template: Value, volume_size: &str, suffixes: &[&str]) -> Result<()> {
         let Self { scenario, name, .. } = self;
         let app = json!({"app": name});
@@ -66,6 +67,11 @@ impl<'a> OldServers<'a> {
         wait_for("the pods of the old servers", READY_LIMIT, || {
             Ok((scenario.json(&format!("get statefulset {name}"))?["status"]["readyReplicas"] == 3)
                 .then_some(()))
+        })?;
+        wait_for("the old servers", READY_LIMIT, || {
+            let pods = format!("get pods --selector app={name} --output jsonpath={{.items[*].status.podIP}}");
+            let hosts = scenario.run(&pods)?.trim().replace(' ', ",");
+            Ok(typed(scenario, &format!("zke status --hosts {hosts}"))?.contains("3 of 3").then_some(()))
         })
     }
 }

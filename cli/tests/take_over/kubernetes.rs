@@ -7,12 +7,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::document::run_commands;
-use zke_e2e::ensemble::{Ensemble, READY_LIMIT, client_address};
+use zke_e2e::ensemble::{Ensemble, client_address};
 use zke_e2e::old_servers::OldServers;
 use zke_e2e::scenario::{Scenario, is_full};
 use zke_kit::document::{blocks, commands};
-use zke_kit::program::Program;
-use zke_kit::wait::wait_for;
 
 use crate::take_over::load::fill;
 use crate::take_over::scene::ZKE;
@@ -77,9 +75,5 @@ fn serve_with_zookeeper(scenario: &Scenario) -> Result<String> {
     let mut pod = old.pod("OldServer", &["-Xmx1500m"]);
     pod["terminationGracePeriodSeconds"] = json!(30);
     old.start(json!({"spec": pod}), "1Gi", &[""])?;
-    wait_for("the old servers", READY_LIMIT, || {
-        let hosts = scenario.run("get pods --output jsonpath={.items[*].status.podIP}")?.replace(' ', ",");
-        Ok(Program::new(ZKE).args(["status", "--hosts", &hosts]).output()?.contains("3 of 3").then_some(()))
-    })?;
     client_address(&scenario.json(&format!("get service {OLD}"))?)
 }

@@ -88,10 +88,10 @@ pub const STAGES: [Long; 29] = [
     long(Simulation, 9, SERVER, "server/tree/src/ server/storage/src/ server/consensus/ server/front/ testing/sim/
         testing/check/ testing/handle/ docs/internals/simulation"),
     long(Kazoo, 4, SERVER, "server/wire/src/ server/front/ e2e/kazoo/ xtask/src/kazoo"),
-    long(ZookeeperTests, 12, SERVER, "testing/zookeeper-tests/ xtask/src/zookeeper_tests"),
+    long(ZookeeperTests, 15, SERVER, "testing/zookeeper-tests/ xtask/src/zookeeper_tests"),
     long(Torture, 5, SERVER, "server/consensus/ server/net/ server/storage/src/ testing/torture/ testing/check/
         testing/handle/"),
-    long(Stores, 4, "server/zkd/src/commands", "server/backups/ server/zkd/tests/archive/bucket"),
+    long(Stores, 8, "server/zkd/src/commands", "server/backups/ server/zkd/tests/archive/bucket"),
     long(Differences, 1, SERVER, "server/wire/src/ server/tree/src/ server/front/ testing/differential/
         xtask/src/differences"),
     long(Migration, 1, SERVER, "server/zookeeper-files/ server/tree/src/migration server/zkd/src/existing_data
