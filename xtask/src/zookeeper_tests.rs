@@ -28,6 +28,8 @@ const AT_A_TIME: usize = 2;
 /// The super user of ZooKeeper's tests, with the password `test`. ZooKeeper's build sets it for all of them.
 const SUPER_USER: &str =
     "-Dzookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
+/// This class connects to 127.0.0.1, but the certificate names only localhost. Other classes test that this fails.
+const NEEDS_REVERSE_LOOKUP: &str = "test.SaslDigestAuthOverSSLTest";
 /// Settings with a placeholder, which the Java classes replace by the properties that a test has set.
 const PROPERTIES: Settings = Settings { zoo_cfg: "", properties: &["{properties}"] };
 
@@ -186,6 +188,10 @@ impl Run {
                 property("org.slf4j.simpleLogger.logFile", &folder.join("client.log").display()),
                 property("org.slf4j.simpleLogger.showDateTime", &true),
             ])
+            .args(
+                (class.name == NEEDS_REVERSE_LOOKUP)
+                    .then(|| property("zookeeper.ssl.allowReverseDnsLookup", &true)),
+            )
             .args(arguments)
             .arg(format!("org.apache.zookeeper.{}", class.name))
             .args(&class.left_out);

@@ -9,6 +9,7 @@ import net.bytebuddy.implementation.MethodCall;
 import net.bytebuddy.implementation.SuperMethodCall;
 import net.bytebuddy.matcher.ElementMatchers;
 import net.bytebuddy.pool.TypePool;
+import org.apache.zookeeper.test.JMXEnv;
 
 /**
  * Changes ZooKeeper's {@code QuorumPeer} when it is loaded: its thread runs a server process instead of a server. This
@@ -34,6 +35,18 @@ public final class PeerPatch {
             .make()
             .getBytes();
         MethodHandles.lookup().defineClass(changed);
+
+        TypeDescription peers = TypePool.Default.of(files).describe("org.apache.zookeeper.test.QuorumUtil").resolve();
+        byte[] current = new ByteBuddy()
+            .redefine(peers, files)
+            .visit(Advice.to(CurrentRole.class).on(ElementMatchers.named("getPeer")))
+            .make()
+            .getBytes();
+        MethodHandles.privateLookupIn(JMXEnv.class, MethodHandles.lookup()).defineClass(current);
+    }
+
+    public static void updateRole(int id) {
+        PeerProcess.updateRole(id);
     }
 
     public static void run(Thread peer) {
@@ -42,6 +55,14 @@ public final class PeerPatch {
 
     public static void shutdown(Thread peer) {
         PeerProcess.shutdown(peer);
+    }
+
+    /** Runs before a test reads the role of a peer, which it may do right after a reconfig. */
+    static final class CurrentRole {
+        @Advice.OnMethodEnter
+        static void enter(@Advice.Argument(0) int id) {
+            updateRole(id);
+        }
     }
 
     /** Runs before a test reads the address of a peer, which it may do right after a reconfig. */

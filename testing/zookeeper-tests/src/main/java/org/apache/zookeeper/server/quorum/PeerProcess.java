@@ -54,9 +54,7 @@ final class PeerProcess {
                 ADDRESSES.computeIfAbsent(peer, any -> new InetSocketAddress("127.0.0.1", any.getClientPort()));
             ProcessFactory.started(client);
             while (process.isRunning()) {
-                String reply = ServerProcess.ask(ADDRESSES.get(peer), "srvr");
-                show(peer, reply);
-                if (reply.isEmpty()) {
+                if (!readRole(peer, process)) {
                     followReconfig(peer);
                 }
                 Thread.sleep(LOOK_MS);
@@ -100,6 +98,24 @@ final class PeerProcess {
         if (own != null && own.clientAddr != null) {
             peer.cnxnFactory.reconfigure(own.clientAddr);
             ADDRESSES.put(peer, own.clientAddr);
+        }
+    }
+
+    static void updateRole(int id) {
+        RUNNING.forEach((thread, process) -> {
+            QuorumPeer peer = (QuorumPeer) thread;
+            if (QuorumPeerConfig.isReconfigEnabled() && peer.getMyId() == id && ADDRESSES.containsKey(peer)) {
+                readRole(peer, process);
+            }
+        });
+    }
+
+    /** Returns whether the server answered. The lock keeps an older answer from replacing a newer one. */
+    private static boolean readRole(QuorumPeer peer, ServerProcess process) {
+        synchronized (process) {
+            String reply = ServerProcess.ask(ADDRESSES.get(peer), "srvr");
+            show(peer, reply);
+            return !reply.isEmpty();
         }
     }
 
