@@ -6,6 +6,7 @@ use zke_kit::wait::wait_for;
 
 use crate::ensemble::READY_LIMIT;
 use crate::kubectl::find_condition;
+use crate::rules::expect_admitted;
 use crate::scenario::{Scenario, python_pod_spec};
 
 /// Creates a claim for archives.
@@ -21,10 +22,13 @@ pub fn claim(scenario: &Scenario, name: &str, size: &str) -> Result<()> {
 pub fn ended(scenario: &Scenario, path: &str) -> Result<Value> {
     wait_for(&format!("the end of {path}"), READY_LIMIT, || {
         let object = scenario.get(path)?;
+        if let Err(refusal) = expect_admitted(&object) {
+            return Ok(Some(Err(refusal)));
+        }
         let phase = object["status"]["phase"].as_str().unwrap_or_default();
         ensure!(["Succeeded", "Failed", "Rejected"].contains(&phase), "{}", why(&object, "Ready"));
-        Ok(Some(object))
-    })
+        Ok(Some(Ok(object)))
+    })?
 }
 
 /// The reason and the message of a condition.

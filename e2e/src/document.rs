@@ -24,7 +24,7 @@ pub fn read(scenario: &Scenario, path: &str) -> Result<String> {
     fs::read_to_string(scenario.checkout.path(path)).with_context(|| format!("read {path}"))
 }
 
-/// Runs commands of a page, with the scenario's namespace in place of `default`.
+/// Runs commands of a page, with the scenario's namespace in place of `default`, and with examples that meet its rules.
 pub fn run_commands(scenario: &Scenario, commands: &[String]) -> Result<()> {
     let kubeconfig = scenario.file("kubeconfig");
     fs::copy(scenario.cluster.kubeconfig(), &kubeconfig).context("copy the kubeconfig")?;
@@ -32,7 +32,7 @@ pub fn run_commands(scenario: &Scenario, commands: &[String]) -> Result<()> {
     let context = format!("config set-context --current --namespace={namespace}");
     Program::new(scenario.kubectl.program()).env("KUBECONFIG", &kubeconfig).args(context.split(' ')).run()?;
     for command in commands {
-        let command = command
+        let command = with_completed_examples(scenario, command)?
             .replace("/namespaces/default/", &format!("/namespaces/{namespace}/"))
             .replace(".default.svc", &format!(".{namespace}.svc"));
         println!("$ {command}");
@@ -42,6 +42,21 @@ pub fn run_commands(scenario: &Scenario, commands: &[String]) -> Result<()> {
         println!("{}\n({:.1} s)", said.trim_end(), begun.elapsed().as_secs_f32());
     }
     fs::remove_file(&kubeconfig).context("remove the copied kubeconfig")
+}
+
+/// Replaces each example of a ZkEnsemble in a command with a completed copy.
+fn with_completed_examples(scenario: &Scenario, command: &str) -> Result<String> {
+    let mut changed = command.to_owned();
+    for path in
+        command.split_whitespace().filter(|word| word.starts_with("examples/") && word.ends_with(".yaml"))
+    {
+        let (example, copy) = (read(scenario, path)?, scenario.file(&path.replace('/', "-")));
+        if example.contains("kind: ZkEnsemble") {
+            fs::write(&copy, scenario.completed_yaml(&example)?).with_context(|| format!("copy {path}"))?;
+            changed = changed.replace(path, &format!("'{}'", copy.display()));
+        }
+    }
+    Ok(changed)
 }
 
 /// Runs a command in the checkout, in a shell with the local cluster's programs, and returns its

@@ -13,6 +13,7 @@ use zke_kit::process::Running;
 use zke_kit::wait::wait_for;
 
 use crate::kubectl::{condition, find_condition};
+use crate::rules::expect_admitted;
 use crate::scenario::Scenario;
 
 /// Time limit until an ensemble is Ready, from empty disks or after the loss of all pods. It takes
@@ -102,9 +103,11 @@ impl<'a> Ensemble<'a> {
             let (spec, status) = (&ensemble["spec"], &ensemble["status"]);
             let current = status["observedGeneration"] == ensemble["metadata"]["generation"];
             let complete = status["readyReplicas"] == spec["replicas"];
-            Ok((current && complete && condition(&ensemble, "Ready") == Some("True")).then_some(()))
+            let is_ready = complete && condition(&ensemble, "Ready") == Some("True");
+            let admitted = expect_admitted(&ensemble);
+            Ok((current && (is_ready || admitted.is_err())).then_some(admitted))
         });
-        ready.map_err(|error| error.context(self.explain()))
+        ready.flatten().map_err(|error| error.context(self.explain()))
     }
 
     fn explain(&self) -> String {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use serde_json::Value;
+use serde_json::{Deserializer, Value, json};
 use zke_kit::program::Program;
 
 #[derive(Clone, Debug)]
@@ -43,6 +43,14 @@ impl Kubectl {
         serde_json::from_str(&text).with_context(|| format!("parse the output of `kubectl {line}`"))
     }
 
+    /// Returns the manifests of a file as one `List`.
+    pub fn parse(&self, manifests: &str) -> Result<Value> {
+        let print = self.call("patch --local --type=merge --patch={} --output=json --filename=-".split(' '));
+        let text = print.input(manifests).output()?;
+        let items: Result<Vec<Value>, _> = Deserializer::from_str(&text).into_iter().collect();
+        Ok(json!({"apiVersion": "v1", "kind": "List", "items": items.context("parse the manifests")?}))
+    }
+
     /// The objects of a list.
     pub fn items(&self, line: &str) -> Result<Vec<Value>> {
         Ok(match self.json(line)?.get_mut("items").map(Value::take) {
@@ -66,7 +74,6 @@ pub fn find_condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn a_condition_is_found_by_its_type() {

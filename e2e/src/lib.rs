@@ -29,6 +29,7 @@ pub mod old_servers;
 pub mod packages;
 pub mod pki;
 pub mod preflight;
+pub mod rules;
 pub mod scenario;
 pub mod supervisor;
 pub mod upstream;

@@ -9,6 +9,7 @@ use zke_kit::wait::wait_for;
 use crate::clients::java_image;
 use crate::document::typed;
 use crate::ensemble::READY_LIMIT;
+use crate::rules::LARGE_MIB;
 use crate::scenario::{Scenario, python_pod_spec};
 
 /// The image of the project `e2e/solr`, which has ZooKeeper and Solr.
@@ -38,6 +39,8 @@ impl<'a> OldServers<'a> {
         for (field, value) in [("name", "java"), ("image", IMAGE), ("workingDir", "/tmp")] {
             pod["containers"][0][field] = json!(value);
         }
+        pod["containers"][0]["resources"] =
+            json!({"requests": {"memory": "64Mi"}, "limits": {"memory": format!("{LARGE_MIB}Mi")}});
         pod
     }
 

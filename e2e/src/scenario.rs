@@ -16,6 +16,7 @@ use zke_kit::wait::wait_for;
 use crate::api_proxy::ApiProxy;
 use crate::cluster::Cluster;
 use crate::kubectl::Kubectl;
+use crate::rules::Rules;
 use crate::{clients, document, upstream};
 
 /// Time limit for a client pod. It starts within seconds, and its checks take less than a minute.
@@ -29,16 +30,24 @@ pub struct Scenario {
     pub kubectl: Kubectl,
     pub python: Python,
     pub namespace: String,
+    /// `None` in a namespace that the test has not created.
+    rules: Option<Rules>,
     api: ApiProxy,
     clients_imported: Cell<bool>,
 }
 
 impl Scenario {
-    /// Creates the namespace, with the Pod Security level `restricted`.
+    /// Creates the namespace, with the [`Rules`] for one ensemble of three members.
     pub fn open(name: &str) -> Result<Self> {
-        let scenario = Self::visit(name)?;
+        Self::under(name, Rules::default())
+    }
+
+    /// Creates the namespace, with these rules.
+    pub fn under(name: &str, rules: Rules) -> Result<Self> {
+        let mut scenario = Self::visit(name)?;
         scenario.remove_namespace(true);
-        scenario.kubectl.apply(&format!("{:#}", scenario.namespace_object()))?;
+        rules.create_namespace(&scenario.kubectl, name)?;
+        scenario.rules = Some(rules);
         Ok(scenario)
     }
 
@@ -59,6 +68,7 @@ impl Scenario {
             kubectl,
             python,
             namespace: namespace.to_owned(),
+            rules: None,
             api,
             clients_imported: Cell::default(),
         })
@@ -81,7 +91,29 @@ impl Scenario {
         self.api.get(&format!("/{group}/namespaces/{}/{path}", self.namespace))
     }
 
+    /// Returns a manifest with the fields that the rules require: see [`Rules::complete`].
+    pub fn completed(&self, manifest: &Value) -> Value {
+        let mut manifest = manifest.clone();
+        self.rules.iter().for_each(|rules| rules.complete(&mut manifest));
+        manifest
+    }
+
+    /// Like [`completed`](Self::completed), for the text of a file.
+    pub fn completed_yaml(&self, text: &str) -> Result<String> {
+        Ok(self.completed(&self.kubectl.parse(text)?).to_string())
+    }
+
+    /// See [`Rules::chart_values`].
+    pub fn chart_values(&self) -> String {
+        self.rules.as_ref().map(Rules::chart_values).unwrap_or_default()
+    }
+
+    /// Applies the [`completed`](Self::completed) manifest.
     pub fn apply(&self, manifest: &Value) -> Result<String> {
+        self.apply_unchanged(&self.completed(manifest))
+    }
+
+    pub fn apply_unchanged(&self, manifest: &Value) -> Result<String> {
         let call =
             self.kubectl.call(["--namespace", &self.namespace, "apply", "--server-side", "--filename", "-"]);
         call.input(manifest.to_string()).output()
@@ -113,9 +145,12 @@ impl Scenario {
         self.import_clients()?;
         self.run(&format!("delete pod {name} --ignore-not-found --grace-period=0 --force"))?;
         spec["restartPolicy"] = json!("Never");
-        self.apply(&json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec,
-        }))?;
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
+        // A Job or the previous pod may still count for the quota.
+        wait_for(&format!("room for pod {name}"), POD_LIMIT, || match self.apply(&pod) {
+            Err(error) if format!("{error:#}").contains("exceeded quota") => Err(error),
+            applied => Ok(Some(applied)),
+        })??;
         let phase = wait_for(&format!("the end of pod {name}"), POD_LIMIT, || {
             let pod = self.get(&format!("pods/{name}"))?;
             let phase = pod["status"]["phase"].as_str().unwrap_or_default().to_owned();
@@ -155,16 +190,6 @@ impl Scenario {
             fs::remove_file(&file).with_context(|| format!("remove an older run's {}", file.display()))?;
         }
         Ok(file)
-    }
-
-    fn namespace_object(&self) -> Value {
-        json!({
-            "apiVersion": "v1", "kind": "Namespace",
-            "metadata": {
-                "name": self.namespace,
-                "labels": {"pod-security.kubernetes.io/enforce": "restricted", "zkensemble.dev/scenario": "true"},
-            },
-        })
     }
 
     fn remove_namespace(&self, wait: bool) {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use zke_e2e::backups::{claim, ended, on_claim, why};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::kubectl::condition;
+use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
 use zke_kit::wait::wait_for;
@@ -57,7 +58,8 @@ fn refused(scenario: &Scenario, name: &str, restore: &Value, expected: &str) -> 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
-    let scenario = Scenario::open("backup")?;
+    let rules = Rules::for_ensembles(&[3, 3]).except(Rule::SmallJob, LOADS_TREE);
+    let scenario = Scenario::under("backup", rules)?;
     claim(&scenario, CLAIM, "1Gi")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let identity = ensemble.object()?["status"]["ensembleID"].clone();
@@ -128,7 +130,7 @@ open(p + '.flipped', 'wb').write(d); open(p + '.cut', 'wb').write(open(p, 'rb').
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_failed_backup_reports_the_reason_and_does_not_affect_the_ensemble() -> Result<()> {
-    let scenario = Scenario::open("bad-backup")?;
+    let scenario = Scenario::under("bad-backup", Rules::for_ensembles(&[1]))?;
     // Use the smallest possible volume, and fill it completely.
     claim(&scenario, "small", "300Mi")?;
     claim(&scenario, CLAIM, "300Mi")?;
@@ -167,7 +169,7 @@ print('full')";
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_schedule_makes_backups_and_keeps_the_last_two() -> Result<()> {
-    let scenario = Scenario::open("schedule")?;
+    let scenario = Scenario::under("schedule", Rules::for_ensembles(&[1]))?;
     claim(&scenario, CLAIM, "300Mi")?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let mut writer = ensemble.start_writer("/load")?;

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use zke_e2e::document;
 use zke_e2e::ensemble::Ensemble;
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 
 /// These pages share one ensemble, so their order matters.
@@ -31,7 +32,7 @@ const BACKUPS: [&str; 5] = [
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn every_command_of_the_operations_pages_works() -> Result<()> {
-    let scenario = Scenario::open("operations-page")?;
+    let scenario = Scenario::under("operations-page", Rules::for_ensembles(&[5]))?;
     let server = |tag: &str| format!("ghcr.io/zkensemble/zkd:{tag}");
     // The pages upgrade to a next version, which here is the same image with another tag.
     scenario.cluster.tag(&server(env!("CARGO_PKG_VERSION")), &server("0.99.0"))?;
@@ -41,9 +42,8 @@ fn every_command_of_the_operations_pages_works() -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn every_command_of_the_backup_pages_works() -> Result<()> {
-    let scenario = Scenario::open("backup-page")?;
-    scenario
-        .run(&format!("apply --filename {}", scenario.checkout.path("examples/quickstart.yaml").display()))?;
+    let scenario = Scenario::under("backup-page", Rules::for_ensembles(&[3, 3]))?;
+    document::run_commands(&scenario, &["kubectl apply -f examples/quickstart.yaml".to_owned()])?;
     Ensemble::existing(&scenario, "quickstart").wait_until_ready()?;
     BACKUPS.iter().try_for_each(|page| document::run(&scenario, page))
 }

@@ -380,7 +380,7 @@ fn helm_waits_until_an_ensemble_is_ready() -> Result<()> {
     let chart = scenario.file("chart");
     fs::create_dir_all(chart.join("templates"))?;
     fs::write(chart.join("Chart.yaml"), "{apiVersion: v2, name: shop, version: 0.1.0}")?;
-    fs::write(chart.join("templates/ensemble.yaml"), manifest("zk", 3).to_string())?;
+    fs::write(chart.join("templates/ensemble.yaml"), scenario.completed(&manifest("zk", 3)).to_string())?;
     let install = format!(
         "helm install shop '{}' --namespace {} --wait --timeout 4m",
         chart.display(),

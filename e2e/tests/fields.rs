@@ -29,7 +29,7 @@ fn the_api_server_refuses_invalid_specs_with_the_expected_messages() -> Result<(
             for state in [&mut before, &mut object] {
                 state["metadata"]["name"] = json!(format!("row-{number}"));
             }
-            scenario.apply(&before)?;
+            scenario.apply_unchanged(&before)?;
         }
         let said = try_to_apply(&scenario, &object);
         if !said.contains(row.expected) {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::firewall::Firewall;
+use zke_e2e::rules::{LOADS_TREE, Rule, Rules, SMALL_MIB};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::document::{blocks, commands, section};
 use zke_kit::ensemble::Ensemble as Servers;
@@ -198,7 +199,8 @@ fn accept_loss(scenario: &Scenario, claim: &str) -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
-    let scenario = Scenario::open("import")?;
+    let rules = Rules::for_ensembles(&[3, 1]).room_for(3, SMALL_MIB).except(Rule::SmallJob, LOADS_TREE);
+    let scenario = Scenario::under("import", rules)?;
     scenario.fresh_file("session")?;
     install_chart(&scenario, &write_with_zookeeper(&scenario)?)?;
     let list = || scenario.run_pod("list", chart_pod(LIST, Some(("data-old-zookeeper-1", true))));
@@ -219,6 +221,7 @@ fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
     // A wrong name is refused and can be corrected. The import waits until the old servers have stopped.
     let page = document::read(&scenario, "docs/tasks/migrate-kubernetes.md")?;
     let manifest = blocks(&page, "yaml").into_iter().next().context("the page has a manifest")?;
+    let manifest = scenario.completed_yaml(&manifest)?;
     let ensemble = Ensemble::existing(&scenario, "shop");
     let apply = |manifest: &str| {
         let arguments = ["--namespace", &scenario.namespace, "apply", "--filename", "-"];

@@ -11,6 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, manifest};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
 
@@ -34,7 +35,7 @@ fn running(number: usize) -> String {
 #[test]
 #[ignore = "takes 15 minutes and needs the local cluster: cargo xtask up"]
 fn one_operator_manages_200_ensembles() -> Result<()> {
-    let scenario = Scenario::open("many")?;
+    let scenario = Scenario::under("many", Rules::for_ensembles(&[1; RUNNING]))?;
     let started = (0..RUNNING).map(|number| manifest(&running(number), 1));
     let suspended = (0..SUSPENDED).map(|number| {
         let mut ensemble = manifest(&format!("suspended-{number}"), 1);

@@ -8,6 +8,7 @@ use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
 use zke_e2e::firewall::Firewall;
 use zke_e2e::network::NODES;
+use zke_e2e::rules::{Rules, SMALL_MIB};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::document::blocks;
 use zke_kit::wait::wait_for;
@@ -68,7 +69,7 @@ impl<'a> Visitor<'a> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn each_port_is_open_only_to_those_who_need_it() -> Result<()> {
-    let scenario = Scenario::open("network")?;
+    let scenario = Scenario::under("network", Rules::for_ensembles(&[3, 3]).room_for(1, SMALL_MIB))?;
     let page = document::read(&scenario, "docs/tasks/network-policies.md")?;
     let manifests = blocks(&page, "yaml");
     let [sources, clients, egress] = &manifests[..] else { anyhow::bail!("the page has other manifests") };

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images, uids};
 use zke_e2e::kubectl::condition;
 use zke_e2e::node::PAUSE_IMAGE;
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::{Scenario, is_full};
 use zke_kit::wait::wait_for;
 
@@ -136,7 +137,7 @@ fn a_bad_image_affects_one_member_and_is_corrected_by_a_new_spec() -> Result<()>
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_statefulset_that_is_deleted_after_a_failed_update_comes_back_as_it_was() -> Result<()> {
-    let scenario = Scenario::open("deleted-set")?;
+    let scenario = Scenario::under("deleted-set", Rules::for_ensembles(&[1]))?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 40}}))?;
     ensemble.wait_until_ready()?;
@@ -168,7 +169,7 @@ fn the_status_shows_why_the_server_does_not_start() -> Result<()> {
     scenario.apply(&manifest)?;
     // Without the group, the member cannot read its key. Only a JSON patch keeps a null.
     let patch = json!([
-        {"op": "add", "path": "/spec/podTemplate", "value": {"spec": {"securityContext": {"fsGroup": null}}}},
+        {"op": "add", "path": "/spec/podTemplate/spec", "value": {"securityContext": {"fsGroup": null}}},
         {"op": "remove", "path": "/spec/suspend"},
     ]);
     scenario.run(&format!("patch zke zk --type=json --patch={patch}"))?;
@@ -253,7 +254,7 @@ fn expect_members_to_stay_ready(ensemble: &Ensemble<'_>, duration: Duration) -> 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_ensemble_scales_from_one_to_five_members_and_back_under_load() -> Result<()> {
-    let scenario = Scenario::open("scaling")?;
+    let scenario = Scenario::under("scaling", Rules::for_ensembles(&[5]))?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let mut writer = ensemble.start_writer("/load")?;
     for replicas in [3, 5, 3, 1] {
@@ -307,7 +308,7 @@ fn an_ensemble_hibernates_and_wakes_with_its_volumes_and_sessions() -> Result<()
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_number_of_members_can_change_during_scaling() -> Result<()> {
-    let scenario = Scenario::open("turned")?;
+    let scenario = Scenario::under("turned", Rules::for_ensembles(&[5]))?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(40)?;

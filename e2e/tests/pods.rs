@@ -7,6 +7,7 @@ mod operator_chart;
 mod outside;
 mod own_parts;
 mod placement;
+mod rules;
 mod template;
 
 use std::io::{Read, Write};

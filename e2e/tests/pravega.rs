@@ -8,6 +8,7 @@ use zke_e2e::backups::claim;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
 use zke_e2e::kubectl::{condition, find_condition};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{commands, section};
 use zke_kit::wait::wait_for;
@@ -20,8 +21,8 @@ fn follow(scenario: &Scenario, heading: &str) -> Result<()> {
 }
 
 /// Runs a test with the controller, and with the object that Solr's operator writes.
-fn with_controller(namespace: &str, test: fn(&Scenario, Value) -> Result<()>) -> Result<()> {
-    let scenario = Scenario::open(namespace)?;
+fn with_controller(namespace: &str, rules: Rules, test: fn(&Scenario, Value) -> Result<()>) -> Result<()> {
+    let scenario = Scenario::under(namespace, rules)?;
     follow(&scenario, "## New clusters")?;
     let outcome = test(&scenario, serde_saphyr::from_str(include_str!("pravega/solr.yaml"))?);
     outcome.and(scenario.upgrade_operator(&["pravega.enabled=false"]))
@@ -53,9 +54,8 @@ fn delete_all(scenario: &Scenario, kept_claims: usize) -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --only pravega"]
 fn an_ensemble_follows_its_cluster_and_survives_the_loss_of_the_crd() -> Result<()> {
-    with_controller("pravega", |scenario, mut cluster| {
+    with_controller("pravega", Rules::default(), |scenario, mut cluster| {
         cluster["spec"]["replicas"] = json!(1);
-        cluster["spec"]["image"]["tag"] = json!("0.2.15");
         cluster["spec"]["storageType"] = json!("ephemeral");
         cluster["spec"]["ephemeral"] = json!({"emptydirvolumesource": {"sizeLimit": "200Mi"}});
         scenario.apply(&cluster)?;
@@ -86,7 +86,7 @@ fn an_ensemble_follows_its_cluster_and_survives_the_loss_of_the_crd() -> Result<
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --only pravega"]
 fn a_second_move_does_not_serve_the_claims_of_the_first() -> Result<()> {
-    with_controller("second-move", |scenario, mut cluster| {
+    with_controller("second-move", Rules::for_ensembles(&[1]), |scenario, mut cluster| {
         cluster["spec"]["replicas"] = json!(1);
         scenario.apply(&cluster)?;
         wait_until_ready(scenario, 1)?;

@@ -8,6 +8,7 @@ use zke_e2e::cert_manager::CertManager;
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
 use zke_e2e::kubectl::{condition, find_condition};
+use zke_e2e::rules::LABEL;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::document::{blocks, commands, section};
 use zke_kit::program::Program;
@@ -107,6 +108,7 @@ fn certificates_and_passwords_change_without_a_restart() -> Result<()> {
     create_certificates(&scenario)?;
     ensemble.wait_until_ready()?;
     scenario.run("wait --for=condition=Ready zku/app --timeout=100s")?;
+    assert_eq!(scenario.get("secrets/secure-issued-tls")?["metadata"]["labels"][LABEL.0], LABEL.1);
 
     let (pods, app) = (uids(&ensemble.pods()?), Mounted::secret(&scenario, "app")?);
     let plain = Kazoo::new(&scenario, &ensemble, 2181)?;

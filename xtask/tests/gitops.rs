@@ -14,7 +14,7 @@ use zke_e2e::ensemble::READY_LIMIT;
 use zke_kit::document::{commands, section};
 use zke_kit::wait::wait_for;
 
-use crate::gitops::site::Site;
+use crate::gitops::site::{Site, labels};
 
 const REVERT: &str = "git revert --no-commit HEAD";
 const ENSEMBLE: &str = "zookeeper/ensemble.yaml";
@@ -99,8 +99,10 @@ impl Story<'_> {
 
     fn restore(&self) -> Result<()> {
         let add = |kind: &str, fields: &str| {
-            let head =
-                format!("apiVersion: zkensemble.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: by-commit}}");
+            let head = format!(
+                "apiVersion: zkensemble.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: by-commit, {}}}",
+                labels()
+            );
             self.sync(
                 kind,
                 &format!(
@@ -122,7 +124,11 @@ impl Story<'_> {
         let kept = "{ k get pvc; k get zkb -l zkensemble.dev/schedule; k get zkb -l zkensemble.dev/restore; } | grep -E 'Bound|Succeeded' | cut -d' ' -f1";
         let before = self.site.run(kept)?;
         ensure!(["data-main-0", "backups", "nightly"].iter().all(|name| before.contains(name)), "{before}");
-        self.sync("prune", "git rm zookeeper/*; mkdir -p zookeeper; k create configmap other --dry-run=client -o yaml >zookeeper/other.yaml")?;
+        let other = format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: other, {}}}", labels());
+        self.sync(
+            "prune",
+            &format!("git rm zookeeper/*; mkdir -p zookeeper; echo '{other}' >zookeeper/other.yaml"),
+        )?;
         wait_for("the end of the ensemble", READY_LIMIT, || {
             self.check(
                 "k get zke,zku,zkbs,zkr -o name; k get pods main-0 main-1 main-2 --ignore-not-found",

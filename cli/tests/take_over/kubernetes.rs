@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use zke_e2e::document::run_commands;
 use zke_e2e::ensemble::{Ensemble, client_address};
 use zke_e2e::old_servers::OldServers;
+use zke_e2e::rules::{LARGE_MIB, Rules};
 use zke_e2e::scenario::{Scenario, is_full};
 use zke_kit::document::{blocks, commands};
 
@@ -17,17 +18,19 @@ use crate::take_over::scene::ZKE;
 
 const PAGE: &str = include_str!("../../../docs/tasks/take-over-kubernetes.md");
 const OLD: &str = "old-zookeeper";
+const MEMBER_MIB: u32 = 1024;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --only take-over"]
 fn clients_keep_their_sessions_and_their_connection_strings() -> Result<()> {
-    let scenario = Scenario::open("take-over")?;
+    // Each old server gets a reader with the limits of a member.
+    let rules = Rules::default().member_mib(MEMBER_MIB).room_for(3, LARGE_MIB).room_for(3, MEMBER_MIB);
+    let scenario = Scenario::under("take-over", rules)?;
     let address = serve_with_zookeeper(&scenario)?;
     fill(address.parse()?, if is_full() { 1_000_000 } else { 1_000 });
     let mut manifest: Value = serde_saphyr::from_str(&blocks(PAGE, "yaml")[0])?;
     manifest["spec"]["storage"]["size"] = json!("2Gi");
-    manifest["spec"]["resources"] = json!({"limits": {"memory": "1Gi"}});
-    fs::write(scenario.file("shop.yaml"), manifest.to_string())?;
+    fs::write(scenario.file("shop.yaml"), scenario.completed(&manifest).to_string())?;
     let run = |command: &str| {
         let command = command.replace("shop.yaml", &scenario.file("shop.yaml").to_string_lossy());
         run_commands(

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest, uids};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_test_client::raw::Raw;
 
@@ -14,7 +15,7 @@ use crate::zke::shell::Shell;
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn each_command_works_in_kubernetes() -> Result<()> {
-    let scenario = Scenario::open("command-line")?;
+    let scenario = Scenario::under("command-line", Rules::for_ensembles(&[3, 1]))?;
     let mut manifest = manifest("zk", 3);
     // The serving lease is a third of this timeout: long enough for a busy machine.
     manifest["spec"]["server"] = json!({"session": {"minTimeout": "10s"}});
@@ -51,7 +52,7 @@ fn zke_logs_in_to_a_secure_ensemble() -> Result<()> {
     scenario
         .kubectl
         .call(["apply", "--namespace", &scenario.namespace, "--filename", "-"])
-        .input(example)
+        .input(scenario.completed_yaml(&example)?)
         .run()?;
     allow(
         &scenario,

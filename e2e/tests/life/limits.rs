@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest, uids};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 
 use crate::life::NAME;
@@ -12,7 +13,8 @@ use crate::life::replace::expect_replacement;
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_operator_respects_watch_namespaces_and_max_concurrent_updates() -> Result<()> {
-    let (scenario, elsewhere) = (Scenario::open("watched")?, Scenario::open("not-watched")?);
+    let (scenario, elsewhere) =
+        (Scenario::under("watched", Rules::for_ensembles(&[3, 1, 1]))?, Scenario::open("not-watched")?);
     scenario.upgrade_operator(&["watchNamespaces=[\"watched\"]", "maxConcurrentUpdates=1"])?;
     let ignored = Ensemble::existing(&elsewhere, NAME);
     let limited = || {

@@ -5,6 +5,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use zke_e2e::ensemble::Ensemble;
 use zke_e2e::firewall::Firewall;
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 
 use crate::life::member::Member;
@@ -18,7 +19,7 @@ fn a_lost_majority_is_recovered_after_the_consent_of_a_person() -> Result<()> {
 }
 
 fn recover(replicas: u32, lost: &[usize]) -> Result<()> {
-    let scenario = Scenario::open(&format!("recovery-{replicas}"))?;
+    let scenario = Scenario::under(&format!("recovery-{replicas}"), Rules::for_ensembles(&[replicas]))?;
     let _firewall = Firewall::start(&scenario)?;
     let ensemble = Ensemble::create(&scenario, NAME, replicas)?;
     let (before, old_id) = (Member::all(&scenario)?, ensemble.object()?["status"]["ensembleID"].take());

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest};
 use zke_e2e::network::NodeNumber;
+use zke_e2e::rules::{Rule, Rules};
 use zke_e2e::scenario::Scenario;
 
 use crate::life::member::Member;
@@ -47,7 +48,7 @@ pub fn expect_replacement(
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn lost_and_corrupt_disks_are_replaced_without_a_person() -> Result<()> {
-    let scenario = Scenario::open("lost-disks")?;
+    let scenario = Scenario::under("lost-disks", Rules::for_ensembles(&[5]))?;
     let ensemble = Ensemble::create(&scenario, NAME, 5)?;
     let ([before, after], _) =
         expect_replacement(&scenario, "a lost and a corrupt disk", &[0, 4], |members| {
@@ -116,7 +117,9 @@ fn replace_while_a_config_map_is_refused(scenario: &Scenario, ensemble: &Ensembl
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_member_whose_node_is_lost_gets_a_volume_on_another_node() -> Result<()> {
     for ordinal in 0..if is_full() { 3 } else { 1 } {
-        let scenario = Scenario::open(&format!("lost-node-{ordinal}"))?;
+        let rules =
+            Rules::default().except(Rule::AntiAffinity, "three members must fit on the two remaining nodes");
+        let scenario = Scenario::under(&format!("lost-node-{ordinal}"), rules)?;
         let mut manifest = manifest(NAME, 3);
         manifest["spec"]["storage"]["storageClassName"] = json!("zke-node-bound");
         // Place one member on each node, as long as no node is lost.

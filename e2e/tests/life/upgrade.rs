@@ -5,6 +5,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest};
+use zke_e2e::rules::{Rules, SMALL_MIB};
 use zke_e2e::scenario::Scenario;
 
 use crate::life::member::Member;
@@ -40,7 +41,7 @@ fn an_upgrade_can_be_reverted_until_it_is_finalized() -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn resources_change_in_place_and_a_restart_waits_for_a_person() -> Result<()> {
-    let scenario = Scenario::open("in-place")?;
+    let scenario = Scenario::under("in-place", Rules::for_ensembles(&[1]))?;
     let mut manifest = manifest(NAME, 1);
     manifest["spec"]["resources"]["limits"] = json!({"memory": "300Mi"});
     manifest["spec"]["updatePolicy"]["type"] = json!("Manual");
@@ -73,6 +74,7 @@ fn resources_change_in_place_and_a_restart_waits_for_a_person() -> Result<()> {
     ensure!(Member::all(&scenario)? == before, "the member was restarted");
     scenario.run(&format!("annotate zke {NAME} zkensemble.dev/restartedAt=now"))?;
     ensemble.wait_until_ready()?;
-    ensure!(ensemble.pods()?[0]["spec"]["containers"][0]["resources"]["limits"].is_null());
+    let limit = ensemble.pods()?[0]["spec"]["containers"][0]["resources"]["limits"]["memory"].take();
+    ensure!(limit == format!("{SMALL_MIB}Mi"), "{limit} is not the default of the LimitRange");
     Ok(())
 }

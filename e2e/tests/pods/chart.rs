@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::Ensemble;
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 
 use crate::pods::wait_for_answer;
@@ -103,16 +104,25 @@ const TRANSLATIONS: [(&str, &str, &str); 28] = [
     ("ensemble.spec.server.limits.maxClientConnections=0", "/server/limits/maxClientConnections", "0"),
 ];
 
+/// Returns the command that installs or upgrades the release `shop`.
+fn install_or_upgrade(scenario: &Scenario, flags: &str) -> String {
+    let (namespace, values) = (&scenario.namespace, scenario.chart_values());
+    format!("helm upgrade --install --namespace {namespace} shop charts/zke {values} {flags}")
+}
+
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
-    let scenario = Scenario::open("bitnami")?;
+    let scenario = Scenario::under("bitnami", Rules::for_ensembles(&[3, 1, 1]))?;
     let install = |arguments: &str| {
         typed(&scenario, &format!("helm install --namespace bitnami {arguments} charts/zke"))
     };
     let releases = [("clickhouse", "heapSize"), ("kafka", "image"), ("logscale", "auth.client.createSecret")];
     for (release, ignored) in releases {
-        let notes = install(&format!("--values e2e/tests/pods/values/{release}.yaml {release}"))?;
+        let notes = install(&format!(
+            "--values e2e/tests/pods/values/{release}.yaml {release} {}",
+            scenario.chart_values()
+        ))?;
         ensure!(notes.contains(&format!("WARNING: {ignored} is ignored")), "{notes}");
     }
     let notes = install("--dry-run=server defaults")?;
@@ -246,7 +256,7 @@ fn the_chart_takes_options_for_security_only_where_zookeeper_reads_them() -> Res
 fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
     let scenario = Scenario::open("chart-users")?;
     let upgrade = |users: &str, client: &str| -> Result<(Value, Value)> {
-        let helm = "helm upgrade --install --namespace chart-users shop charts/zke --set replicaCount=0";
+        let helm = install_or_upgrade(&scenario, "--set replicaCount=0");
         let auth = format!("auth.client.enabled=true,auth.client.serverUsers={users},auth.client.{client}");
         typed(&scenario, &format!("{helm} --set '{auth}'"))?;
         let of_members = scenario.json("get secret shop-zookeeper-passwords")?;
@@ -280,7 +290,7 @@ fn passwords_of_the_chart_stay_with_their_users() -> Result<()> {
 fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() -> Result<()> {
     let scenario = Scenario::open("chart-refused")?;
     let upgrade = |values: &str| {
-        let helm = "helm upgrade --install --namespace chart-refused shop charts/zke --set replicaCount=0";
+        let helm = install_or_upgrade(&scenario, "--set replicaCount=0");
         typed(&scenario, &format!("{helm} --set {values}"))
     };
     upgrade("ensemble.name=a")?;
@@ -299,7 +309,7 @@ fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() 
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
     let scenario = Scenario::open("chart-zero")?;
-    let helm = "helm upgrade --install --namespace chart-zero shop charts/zke";
+    let helm = install_or_upgrade(&scenario, "");
     let warning = "WARNING: replicaCount is 0";
     let notes = typed(&scenario, &format!("{helm} --dry-run=server --set replicaCount=0"))?;
     ensure!(notes.contains(warning), "{notes}");
@@ -316,10 +326,9 @@ fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_upgrade_without_the_earlier_values_is_refused() -> Result<()> {
     let scenario = Scenario::open("chart-values")?;
-    let helm =
-        "helm upgrade --install --namespace chart-values shop charts/zke --set ensemble.spec.suspend=true";
+    let helm = install_or_upgrade(&scenario, "--set ensemble.spec.suspend=true");
     typed(&scenario, &format!("{helm} --set replicaCount=3"))?;
-    let said = format!("{:?}", typed(&scenario, helm));
+    let said = format!("{:?}", typed(&scenario, &helm));
     ensure!(said.contains("has 3 members"), "{said}");
     for arguments in ["--reuse-values", "--set ensemble.spec.replicas=3", "--set replicaCount=1"] {
         typed(&scenario, &format!("{helm} --dry-run=server {arguments}"))?;
@@ -380,10 +389,13 @@ fn the_chart_warns_only_of_values_that_need_action() -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_first_backup_of_the_chart_ends_helms_wait_and_survives_the_release() -> Result<()> {
-    let scenario = Scenario::open("chart-backup")?;
+    let scenario = Scenario::under("chart-backup", Rules::for_ensembles(&[1]))?;
     let run = |program: &str, words: &str| typed(&scenario, &format!("{program} -n chart-backup {words}"));
-    let install = "install shop charts/zke --set backup.enabled=true,persistence.enabled=false --wait";
-    run("helm", install)?;
+    let install = format!(
+        "install shop charts/zke {} --set backup.enabled=true,persistence.enabled=false --wait",
+        scenario.chart_values()
+    );
+    run("helm", &install)?;
     run("kubectl", "wait --for=condition=Ready zkb --all --timeout=3m")?;
     run("helm", "uninstall shop --wait --cascade foreground")?;
 

@@ -16,7 +16,7 @@ fn passwords_follow_existing_secrets() -> Result<()> {
     let values = "auth.client.enabled=true,auth.client.serverUsers=ann;bob,auth.client.existingSecret=vault";
     let render =
         format!("helm template zookeeper charts/zke --namespace own-passwords --skip-tests --set '{values}'");
-    typed(&scenario, &format!("{render} | kubectl apply --filename -"))?;
+    typed(&scenario, &format!("{render} {} | kubectl apply --filename -", scenario.chart_values()))?;
     scenario.apply(&json!({
         "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkUser", "metadata": {"name": "app"},
         "spec": {"ensembleRef": {"name": "zookeeper"}, "authentication": "Password", "passwordSecretRef": {"name": "vault"}},

@@ -4,6 +4,7 @@ use anyhow::Result;
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest};
 use zke_e2e::kubectl::find_condition;
+use zke_e2e::rules::{Rule, Rules};
 use zke_e2e::scenario::Scenario;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -11,7 +12,9 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_majority_on_one_node_or_in_one_zone_of_several_is_reported() -> Result<()> {
-    let scenario = Scenario::open("placement")?;
+    let rules =
+        Rules::for_ensembles(&[3, 3]).except(Rule::AntiAffinity, "the test puts a majority on one node");
+    let scenario = Scenario::under("placement", rules)?;
     for (name, scheduling) in [
         ("together", json!({"nodeSelector": {"kubernetes.io/hostname": "node2"}})),
         ("apart", json!({"antiAffinity": "Required"})),

@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
+use zke_e2e::rules::{Rules, SMALL_MIB};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_e2e::{clients, document};
 use zke_kit::program::Program;
@@ -25,7 +26,7 @@ assert socket.create_connection((sys.argv[1].split(':')[0], 2181), 8).recv(1) ==
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn pods_follow_their_template_and_some_settings_need_no_restart() -> Result<()> {
-    let scenario = Scenario::open("pod-template")?;
+    let scenario = Scenario::under("pod-template", Rules::for_ensembles(&[1]).room_for(1, SMALL_MIB))?;
     scenario.run(&format!("annotate namespace pod-template openshift.io/sa.scc.uid-range={USER}/10000"))?;
     scenario.import_clients()?;
     let sleep = "import signal, sys; signal.signal(15, lambda *_: sys.exit()); signal.pause()";

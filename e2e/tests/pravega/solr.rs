@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use zke_e2e::clients::PYTHON;
 use zke_e2e::ensemble::READY_LIMIT;
 use zke_e2e::old_servers::{IMAGE, OldServers};
+use zke_e2e::rules::{LARGE_MIB, Rules, SMALL_MIB};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::wait::wait_for;
 
@@ -20,7 +21,9 @@ print(urlopen(request).read().decode())";
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --only pravega"]
 fn solr_keeps_its_collections_and_its_connection_string() -> Result<()> {
-    with_controller("solr", |scenario, mut cluster| {
+    // The old servers, Solr, and its client.
+    let rules = Rules::default().room_for(4, LARGE_MIB).room_for(1, SMALL_MIB);
+    with_controller("solr", rules, |scenario, mut cluster| {
         let old = OldServers::prepare(scenario, NAME)?;
         scenario.import_clients()?;
         start_as_pravega(scenario, &old)?;

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use zke_e2e::document::{read, run_commands, typed};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::network::HOST;
+use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{commands, section};
 use zke_kit::packages::install_programs;
@@ -62,7 +63,10 @@ fn follow(scenario: &Scenario, store: &Store, folder: &Path, page: &str) -> Resu
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_secured_ensemble_is_restored_from_the_bucket_after_its_namespace_was_deleted() -> Result<()> {
-    let (lost, new) = (Scenario::open("lost-namespace")?, Scenario::open("new-namespace")?);
+    let (lost, new) = (
+        Scenario::under("lost-namespace", Rules::default().except(Rule::SmallJob, LOADS_TREE))?,
+        Scenario::open("new-namespace")?,
+    );
     install_age()?;
     let (store, folder) = (Store::s3_on(HOST)?, tempfile::tempdir()?);
     let page = read(&lost, LOST_CLUSTER)?;
@@ -104,7 +108,8 @@ fn a_secured_ensemble_is_restored_from_the_bucket_after_its_namespace_was_delete
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn wrong_keys_and_a_missing_bucket_are_named_and_disturb_no_client() -> Result<()> {
-    let scenario = Scenario::open("wrong-keys")?;
+    let rules = Rules::for_ensembles(&[1]).except(Rule::SmallJob, LOADS_TREE);
+    let scenario = Scenario::under("wrong-keys", rules)?;
     let store = Store::s3_on(HOST)?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;
     let writer = ensemble.start_writer("/load")?;
@@ -141,7 +146,7 @@ fn wrong_keys_and_a_missing_bucket_are_named_and_disturb_no_client() -> Result<(
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_backup_before_an_upgrade_restores_the_image_and_the_user_of_the_original() -> Result<()> {
-    let scenario = Scenario::open("before-upgrade")?;
+    let scenario = Scenario::under("before-upgrade", Rules::for_ensembles(&[1]))?;
     zke_e2e::backups::claim(&scenario, "backups", "300Mi")?;
     let ours = format!("ghcr.io/zkensemble/zkd:{}", env!("CARGO_PKG_VERSION"));
     for version in ["0.2.7", "0.2.8"] {

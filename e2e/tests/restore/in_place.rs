@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use zke_e2e::backups::{claim, on_claim};
 use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, uids};
+use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
 use zke_e2e::scenario::Scenario;
 
 use crate::restore::reader::Reader;
@@ -31,6 +32,10 @@ fn after_the_accident(scenario: &Scenario, replicas: u32) -> Result<(Ensemble<'_
     Ok((ensemble, reader))
 }
 
+fn rules(members: u32) -> Rules {
+    Rules::for_ensembles(&[members]).except(Rule::SmallJob, LOADS_TREE)
+}
+
 fn on(claim: &str) -> Value {
     json!({"persistentVolumeClaim": {"claimName": claim}})
 }
@@ -42,7 +47,7 @@ fn from(backup: &str) -> Value {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn every_command_of_the_restore_pages_works() -> Result<()> {
-    let scenario = Scenario::open("restore-pages")?;
+    let scenario = Scenario::under("restore-pages", rules(1))?;
     Ensemble::create(&scenario, "quickstart", 1)?;
     let pages = ["docs/tasks/back-up.md", "docs/tasks/restore.md", "docs/tasks/restore-subtree.md"];
     pages.iter().try_for_each(|page| zke_e2e::document::run(&scenario, page))
@@ -51,7 +56,7 @@ fn every_command_of_the_restore_pages_works() -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_restore_runs_once_and_its_safety_backup_has_every_acknowledged_write() -> Result<()> {
-    let scenario = Scenario::open("in-place")?;
+    let scenario = Scenario::under("in-place", rules(3))?;
     let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;
     let pods = uids(&ensemble.pods()?);
     let mut writer = ensemble.start_fast_writer("/today")?;
@@ -86,7 +91,7 @@ fn a_restore_runs_once_and_its_safety_backup_has_every_acknowledged_write() -> R
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_damaged_archive_or_a_failed_safety_backup_keeps_the_tree_and_its_sessions() -> Result<()> {
-    let scenario = Scenario::open("refused-restore")?;
+    let scenario = Scenario::under("refused-restore", rules(1))?;
     let (ensemble, mut reader) = after_the_accident(&scenario, 1)?;
     let cut = "import glob; open('/backup/cut.zks', 'wb').write(open(glob.glob('/backup/*/*.zks')[0], 'rb').read()[:-20])";
     on_claim(&scenario, "damage", "backups", cut)?;
@@ -108,7 +113,7 @@ fn a_damaged_archive_or_a_failed_safety_backup_keeps_the_tree_and_its_sessions()
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_restored_ensemble_is_adopted_beside_the_claims_of_removed_members() -> Result<()> {
-    let scenario = Scenario::open("restore-adopt")?;
+    let scenario = Scenario::under("restore-adopt", rules(3))?;
     let (ensemble, _reader) = after_the_accident(&scenario, 3)?;
     ensemble.scale(1)?;
     ensemble.wait_until_ready()?;
@@ -123,7 +128,7 @@ fn a_restored_ensemble_is_adopted_beside_the_claims_of_removed_members() -> Resu
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn without_a_majority_the_user_must_accept_the_loss() -> Result<()> {
-    let scenario = Scenario::open("restore-minority")?;
+    let scenario = Scenario::under("restore-minority", rules(3))?;
     let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;
     scenario.run("delete pvc/data-zk-0 pvc/data-zk-2 pod/zk-0 pod/zk-2 --wait=false")?;
     ensemble.wait_for_reason("Stalled", "DisksLost")?;
@@ -140,7 +145,7 @@ fn without_a_majority_the_user_must_accept_the_loss() -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_restore_goes_forward_if_the_operator_is_killed_at_each_step() -> Result<()> {
-    let scenario = Scenario::open("killed-restore")?;
+    let scenario = Scenario::under("killed-restore", rules(3))?;
     let (ensemble, mut reader) = after_the_accident(&scenario, 3)?;
     scenario.apply(&restore(&scenario, "killed", from("yesterday"))?)?;
     let (mut steps, mut progressed) = (BTreeSet::new(), Instant::now());

@@ -36,7 +36,7 @@ pub const STAGES: [Long; 29] = [
         xtask/tests/empty_cluster docs/getting-started/install"),
     long(GitOps, 28, CLUSTER, "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/
         e2e/kubernetes/git-server/ docs/tasks/gitops"),
-    long(Cluster, 14, CLUSTER, "operator/controller/src/runtime e2e/kubernetes/volumes/ e2e/tests/local_cluster
+    long(Cluster, 15, CLUSTER, "operator/controller/src/runtime e2e/kubernetes/volumes/ e2e/tests/local_cluster
         e2e/tests/quickstart e2e/tests/pods/placement e2e/tests/life/limits e2e/tests/life/replace e2e/tests/operations
         e2e/tests/ensemble"),
     // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.

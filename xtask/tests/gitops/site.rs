@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use anyhow::Result;
 use zke_e2e::go;
 use zke_e2e::network::NODES;
+use zke_e2e::rules::{LABEL, LOADS_TREE, Rule, Rules};
 use zke_kit::process::{Running, attached};
 use zke_kit::progress::Progress;
 
@@ -37,11 +38,28 @@ impl<'a> Site<'a> {
             echo '  updatePolicy: {{minReadySeconds: 1}}' >>zookeeper/ensemble.yaml"#
         ))?;
         let mut site = Self { empty, processes: Vec::new() };
+        site.set_rules()?;
         site.start(
             "git",
             &format!("'{}' {GIT}", go::git_server(&empty.checkout, &Progress::default())?.display()),
         )?;
         Ok(site)
+    }
+
+    /// Creates the namespace as a platform team would, and edits the examples to meet its rules.
+    fn set_rules(&self) -> Result<()> {
+        let rules = Rules::for_ensembles(&[5]).member_mib(512).except(Rule::SmallJob, LOADS_TREE);
+        rules.create_namespace(&self.empty.cluster.kubectl(), "zookeeper")?;
+        let labels = labels();
+        self.run(&format!(
+            r"cd zookeeper
+            sed -i 's/^metadata:$/&\n  {labels}/' backups.yaml ensemble.yaml user.yaml
+            sed -i 's/^  storage: {{/&claimMetadata: {{{labels}}}, /' ensemble.yaml
+            echo '  inheritedMetadata: {{{labels}}}' >>ensemble.yaml
+            echo '  podTemplate: {{metadata: {{{labels}}}}}' >>ensemble.yaml
+            echo '  resources: {{limits: {{memory: 512Mi}}}}' >>ensemble.yaml"
+        ))
+        .map(drop)
     }
 
     /// Starts a command, which may begin with variables. Its output goes to `target/test-logs/gitops`.
@@ -70,4 +88,9 @@ impl<'a> Site<'a> {
         self.run(&format!("{commands}\ngit add --all; {commit}"))?;
         self.run("git rev-parse HEAD")
     }
+}
+
+/// Returns the field that each manifest for the namespace needs, as YAML.
+pub fn labels() -> String {
+    format!("labels: {{{}: {}}}", LABEL.0, LABEL.1)
 }
