@@ -75,7 +75,6 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
     }
     let name = name(&managed.name);
     managed
-        .cluster
         .create::<ZkBackup>(&name, json!({"ensembleRef": {"name": managed.name}, "destination": destination}))
         .await?;
     let poll = async || {

@@ -97,7 +97,7 @@ fn by_operator(managed: &Managed, format: Format) -> Result<()> {
     let lost = status.commit_index.unwrap_or(0).saturating_sub(log.index);
     let spec =
         json!({"ensembleRef": {"name": managed.name}, "confirmEnsembleID": id, "acceptDataLoss": true});
-    let manifest = managed.cluster.manifest::<ZkRecovery>(&format!("{}-{id:.8}", managed.name), spec);
+    let manifest = managed.manifest::<ZkRecovery>(&format!("{}-{id:.8}", managed.name), spec);
     let yaml = Format::Yaml.render(&manifest, String::new)?;
     let row =
         |one: &Candidate| (PLAIN, [one.member.clone(), one.log.term.to_string(), one.log.index.to_string()]);

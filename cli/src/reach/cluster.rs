@@ -21,7 +21,7 @@ use kube::{Api, Client, Config, Resource};
 use serde_json::{Value, from_value, json, to_value};
 use tokio::io::{AsyncReadExt as _, DuplexStream};
 use zke_api::client_error::without_secrets;
-use zke_api::{NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
+use zke_api::{ExtraMetadata, NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
 use zke_net::file_name::shown;
 
 use super::{ConnectOptions, proxy, within};
@@ -107,11 +107,7 @@ impl Cluster {
         Ok(listed.items.iter().map(to_value).collect::<Result<_, _>>()?)
     }
 
-    pub async fn create<K: Kind>(&self, name: &str, spec: Value) -> Result<()> {
-        self.create_object::<K>(&self.manifest::<K>(name, spec)).await
-    }
-
-    pub async fn create_object<K: Kind>(&self, object: &DynamicObject) -> Result<()> {
+    pub async fn create<K: Kind>(&self, object: &DynamicObject) -> Result<()> {
         let what = format!("create {} {}", K::kind(&()), object.metadata.name.as_deref().unwrap_or_default());
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         self.call(&what, self.api::<K>().create(&params, object)).await.map(drop)
@@ -160,10 +156,12 @@ impl Cluster {
         self.call(&format!("read {kind} {name}"), api.get_metadata(name)).await.map(drop)
     }
 
-    pub fn manifest<K: Kind>(&self, name: &str, spec: Value) -> DynamicObject {
-        DynamicObject::new(name, &ApiResource::erase::<K>(&()))
+    pub fn manifest<K: Kind>(&self, name: &str, inherited: ExtraMetadata, spec: Value) -> DynamicObject {
+        let mut object = DynamicObject::new(name, &ApiResource::erase::<K>(&()))
             .within(&self.namespace)
-            .data(json!({"spec": spec}))
+            .data(json!({"spec": spec}));
+        inherited.untracked().add_to(&mut object.metadata);
+        object
     }
 
     /// Connects to a port of a pod, as `kubectl port-forward` does.
@@ -214,6 +212,19 @@ impl Managed {
 
     pub async fn patch(&self, patch: Value) -> Result<()> {
         self.cluster.patch::<ZkEnsemble>(&self.name, patch, Effect::Real).await
+    }
+
+    /// Returns the metadata of every object that is created for this ensemble. An admission policy may require it.
+    pub fn inherited(&self) -> ExtraMetadata {
+        ExtraMetadata::inherited_from(&self.object["spec"])
+    }
+
+    pub fn manifest<K: Kind>(&self, name: &str, spec: Value) -> DynamicObject {
+        self.cluster.manifest::<K>(name, self.inherited(), spec)
+    }
+
+    pub async fn create<K: Kind>(&self, name: &str, spec: Value) -> Result<()> {
+        self.cluster.create::<K>(&self.manifest::<K>(name, spec)).await
     }
 
     /// Sets an annotation, or removes it.

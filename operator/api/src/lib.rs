@@ -19,6 +19,7 @@ mod ensemble;
 mod extra_config;
 mod follow;
 mod image;
+mod inherited;
 mod label;
 mod monitoring;
 mod name;
@@ -97,6 +98,8 @@ pub const GROUP: &str = "zkensemble.dev";
 
 /// On every object of an ensemble: the name of the ensemble.
 pub const NAME_LABEL: &str = "zkensemble.dev/name";
+/// On Jobs, and on all pods that work for an ensemble but are not its members: the name of the ensemble.
+pub const ENSEMBLE_LABEL: &str = "zkensemble.dev/ensemble";
 
 /// Label on the Secret of a ZkUser: the name of the ZkUser.
 pub const USER_LABEL: &str = "zkensemble.dev/user";

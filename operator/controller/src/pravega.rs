@@ -91,8 +91,9 @@ impl Reconciler for Clusters {
             Some(ensemble) if !ensemble.labels().contains_key(SERVES_LABEL) => Ok(()),
             _ => {
                 async {
-                    apply(client, cluster, objects::ensemble(cluster, translation.accepted()?, bootstrap?))
-                        .await
+                    let wanted =
+                        objects::ensemble(cluster, translation.accepted()?, bootstrap?, ensemble.as_ref());
+                    apply(client, cluster, wanted).await
                 }
                 .await
             }

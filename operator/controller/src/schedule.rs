@@ -27,7 +27,8 @@ use kube::runtime::events::EventType;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{
-    SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus, ZkBackupSpec,
+    ExtraMetadata, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus,
+    ZkBackupSpec,
 };
 use zke_plan::retention::{Retention, expired_backups};
 use zke_plan::schedule::{
@@ -171,7 +172,7 @@ impl Run<'_> {
         timetable.suspend |= observation.hibernates;
         let mut turn = turn(&timetable, &progress(schedule, &observation), now);
         if let ScheduleAction::Start(slot) = turn {
-            match self.start(slot).await? {
+            match self.start(slot, &observation.inherited).await? {
                 Some(backup)
                     if !observation.backups.iter().any(|known| known.metadata.uid == backup.metadata.uid) =>
                 {
@@ -209,11 +210,12 @@ impl Run<'_> {
     }
 
     /// Creates the backup of a slot, or finds it if it exists. `None` if a backup that is not ours has its name.
-    async fn start(&self, slot: Timestamp) -> Result<Option<ZkBackup>, Error> {
+    async fn start(&self, slot: Timestamp, inherited: &ExtraMetadata) -> Result<Option<ZkBackup>, Error> {
         if !self.context.held.is_held() {
             return Err(Error::LeaseLost);
         }
-        let backup = backup_of(&self.schedule, slot);
+        let mut backup = backup_of(&self.schedule, slot);
+        inherited.add_to(&mut backup.metadata);
         let name = backup.name_any();
         match self.backups.create(&post_params(), &backup).await {
             Ok(made) => {

@@ -30,7 +30,7 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
         &format!("{}/{}", managed.cluster.namespace, managed.name),
     )?;
     if asked.dry_run {
-        return print_manifest(&managed.cluster.manifest::<ZkRestore>(&request.name, request.spec), format);
+        return print_manifest(&managed.manifest::<ZkRestore>(&request.name, request.spec), format);
     }
     if !asked.whole.yes {
         confirm(managed, asked)?;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
-use zke_api::{NAME_LABEL, RESTORED_FROM_ANNOTATION, RecordedSpec, ZkEnsemble, ZkUser};
+use zke_api::{ExtraMetadata, NAME_LABEL, RESTORED_FROM_ANNOTATION, RecordedSpec, ZkEnsemble, ZkUser};
 
 use super::needs::{Need, needs};
 use super::spec::{Draft, Sources};
@@ -30,10 +30,11 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Fo
     let (mut spec, warnings) = draft.finish(&missing, &users(&cluster, name).await?)?;
     warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
     spec["bootstrap"] = bootstrap;
+    let manifest = cluster.manifest::<ZkEnsemble>(name, ExtraMetadata::inherited_from(&spec), spec);
     if asked.dry_run {
-        return print_manifest(&cluster.manifest::<ZkEnsemble>(name, spec), format);
+        return print_manifest(&manifest, format);
     }
-    cluster.create::<ZkEnsemble>(name, spec).await?;
+    cluster.create::<ZkEnsemble>(&manifest).await?;
     let poll = async || {
         let state = readiness(&cluster.get::<ZkEnsemble>(name).await?)?;
         Ok(state.map_break(|()| {

@@ -45,7 +45,7 @@ impl<'a> Request<'a> {
     }
 
     pub async fn create(&self) -> Result<()> {
-        match self.managed.cluster.create::<ZkRestore>(&self.name, self.spec.clone()).await {
+        match self.managed.create::<ZkRestore>(&self.name, self.spec.clone()).await {
             Err(error) if Exit::of(&error) == Exit::NotFound => Err(error
                 .context("the cluster does not know the kind ZkRestore (upgrade the operator and its CRDs)")),
             created => created,

@@ -10,7 +10,9 @@ use anyhow::{Context as _, Result, ensure};
 use indicatif::ProgressBar;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
+use kube::api::DynamicObject;
 use serde_json::{Value, from_value, json};
+use zke_api::ENSEMBLE_LABEL;
 use zke_wire::Zxid;
 
 use super::hazards::{items, text};
@@ -48,7 +50,9 @@ impl<'a> Readers<'a> {
         };
         let own = cluster.get::<StatefulSet>(&self.managed.name).await?;
         let manifest = self.manifest(pod, set, &old["spec"], &own["spec"]["template"]["spec"])?;
-        cluster.create_object::<Pod>(&from_value(manifest)?).await?;
+        let mut reader: DynamicObject = from_value(manifest)?;
+        self.managed.inherited().add_to(&mut reader.metadata);
+        cluster.create::<Pod>(&reader).await?;
         let runs = async || {
             let status = cluster.get::<Pod>(&name).await?["status"].take();
             ensure!(status["phase"] != "Failed", "pod {name} has failed: {}", text(&status["message"]));
@@ -108,7 +112,7 @@ impl<'a> Readers<'a> {
             "apiVersion": "v1", "kind": "Pod",
             "metadata": {
                 "name": self.name(pod),
-                "labels": {LABEL: self.managed.name, "sidecar.istio.io/inject": "false"},
+                "labels": {LABEL: self.managed.name, ENSEMBLE_LABEL: self.managed.name, "sidecar.istio.io/inject": "false"},
                 "annotations": {"linkerd.io/inject": "disabled"},
                 "ownerReferences": [{"apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble", "name": self.managed.name, "uid": ensemble["metadata"]["uid"]}],
             },

@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use serde_json::{Value, json};
+use serde_json::{Value, from_value, json};
 use zke_wire::Zxid;
 
 use super::readers::Readers;
@@ -111,9 +111,9 @@ impl<'a> OldSet<'a> {
                     name_of(&clients),
                     self.client_port
                 );
-                cluster
-                    .apply::<EndpointSlice>(&service::pod_names(&old, &self.pods, &clients), effect)
-                    .await?;
+                let mut names: EndpointSlice = from_value(service::pod_names(&old, &self.pods, &clients))?;
+                self.managed.inherited().add_to(&mut names.metadata);
+                cluster.apply::<EndpointSlice>(&json!(names), effect).await?;
                 continue;
             }
             let patch = service::patch(&old, &self.set, self.client_port, &self.managed.name);

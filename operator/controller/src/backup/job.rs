@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSecurityContext};
 use kube::ResourceExt;
-use serde_json::json;
-use zke_api::{ENSEMBLE_ID_ANNOTATION, JobUser, Quantity, RecordedSpec};
+use serde_json::{Value, json};
+use zke_api::{ENSEMBLE_ID_ANNOTATION, ExtraMetadata, JobUser, Quantity, RecordedSpec};
 
 use crate::backup::request::{FAILED_MEMBERS_ANNOTATION, Request};
 use crate::job::objects::server;
@@ -150,12 +150,25 @@ pub fn removal(
         Some(_) => removal_context(context, request.status.job_user.as_ref()),
         None => context,
     });
-    Outline {
+    let mut job = Outline {
         deadline_s: REMOVAL_DEADLINE_S,
         kept_s: Some(REMOVAL_KEPT_S),
         ..outline(request, request.removal_job())
     }
-    .build(ensemble, pod)
+    .build(ensemble, pod);
+    if ensemble.is_none() {
+        inherit_from_record(&mut job, request);
+    }
+    job
+}
+
+/// Gives a Job and its pod the `inheritedMetadata` that the deleted ensemble had at the time of the backup.
+fn inherit_from_record(job: &mut Job, request: &Request) {
+    let record =
+        request.status.ensemble_spec.as_deref().and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let inherited = ExtraMetadata::inherited_from(&record.unwrap_or_default()["spec"]).untracked();
+    inherited.add_to(&mut job.metadata);
+    inherited.add_to(job.spec.get_or_insert_default().template.metadata.get_or_insert_default());
 }
 
 /// Adds the annotation that [`is_outdated`] compares.

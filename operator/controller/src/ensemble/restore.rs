@@ -16,8 +16,8 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::{
-    Bootstrap, DefaultImage, Restore, RestoredImage, ServerClaim, StoredArchive, Unresolved, ZkBackup,
-    ZkEnsemble,
+    Bootstrap, DefaultImage, ENSEMBLE_LABEL, Restore, RestoredImage, ServerClaim, StoredArchive, Unresolved,
+    ZkBackup, ZkEnsemble,
 };
 use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
@@ -33,7 +33,6 @@ use crate::job::outcome::{self, JobFailure};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::image;
-use crate::model::names::ENSEMBLE_LABEL;
 use crate::model::ownership::Ownership;
 
 /// Annotation on a restore Job: the result of [`target`] when the Job was created. After the spec is corrected, the

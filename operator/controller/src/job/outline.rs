@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
 use k8s_openapi::api::core::v1::{PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use zke_api::ENSEMBLE_LABEL;
 
 use crate::job::{BACKOFF_LIMIT, archive, members};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::inherit;
-use crate::model::names::ENSEMBLE_LABEL;
 
 /// The default time limit. Reading an archive takes seconds per gigabyte. The limit also ends a Job whose pod cannot
 /// start.

@@ -17,11 +17,15 @@ use crate::model::ownership::Ownership;
 
 /// Adds the labels and annotations of `spec.inheritedMetadata`. Keys that are already set keep their values.
 pub fn inherit(ensemble: Option<&Ensemble>, mut metadata: ObjectMeta) -> ObjectMeta {
-    let Some(inherited) = ensemble.and_then(|ensemble| ensemble.spec.inherited_metadata.clone()) else {
-        return metadata;
-    };
-    metadata.labels = merged(Some(inherited.labels), metadata.labels);
-    metadata.annotations = merged(Some(inherited.annotations), metadata.annotations);
+    if let Some(inherited) = ensemble.and_then(|ensemble| ensemble.spec.inherited_metadata.as_ref()) {
+        inherited.add_to(&mut metadata);
+    }
+    metadata
+}
+
+/// Like [`inherit`], for an object that outlives the ensemble.
+pub fn inherit_untracked(ensemble: &Ensemble, mut metadata: ObjectMeta) -> ObjectMeta {
+    ensemble.spec.inherited_metadata.clone().unwrap_or_default().untracked().add_to(&mut metadata);
     metadata
 }
 

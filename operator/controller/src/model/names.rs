@@ -18,8 +18,6 @@ pub const PEER_PORT: (&str, i32) = ("peer", 2888);
 pub const ADMIN_PORT: (&str, i32) = ("admin", 2889);
 pub const HTTP_PORT: (&str, i32) = ("http", 8080);
 pub const METRICS_PORT: (&str, i32) = ("metrics", 7000);
-/// Label on Jobs and their pods: the name of their ensemble.
-pub const ENSEMBLE_LABEL: &str = "zkensemble.dev/ensemble";
 
 /// The names of one ensemble's objects.
 #[derive(Clone, Debug)]

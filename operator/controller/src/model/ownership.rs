@@ -3,13 +3,12 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Client, Resource, ResourceExt};
-use zke_api::{GROUP, NAME_LABEL, ZkEnsemble};
+use zke_api::{ENSEMBLE_LABEL, GROUP, NAME_LABEL, ZkEnsemble};
 
 use crate::error::Error;
 use crate::kubernetes::apply::{Object, apply_checked};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
-use crate::model::names::ENSEMBLE_LABEL;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ownership {

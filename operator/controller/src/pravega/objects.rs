@@ -8,7 +8,8 @@ use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use zke_api::{Bootstrap, ZkEnsemble};
+use zke_api::{Bootstrap, ExtraMetadata, ZkEnsemble, ZkEnsembleStatus};
+use zke_plan::OperationKind;
 
 use crate::model::ensemble::Ensemble;
 use crate::model::names::HTTP_PORT;
@@ -20,6 +21,8 @@ pub const SERVES_LABEL: &str = "zkensemble.dev/zookeeper-cluster";
 pub const DELETE_ANNOTATION: &str = "zkensemble.dev/delete-with-cluster";
 /// The prefix of the ensemble's claims. Those of the old servers have `data`.
 pub const CLAIM_PREFIX: &str = "zke";
+/// The labels by which users delete the objects of the old servers. The ZkEnsemble and its claims do not get them.
+const OLD_SELECTORS: [&str; 2] = ["app", "release"];
 
 /// The spec is not typed, so that every field that is not translated can be reported.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -74,11 +77,23 @@ impl ZookeeperCluster {
 }
 
 /// Returns only the fields of the ZkEnsemble that follow the cluster.
-pub fn ensemble(cluster: &ZookeeperCluster, mut spec: Value, bootstrap: Option<Bootstrap>) -> Value {
+pub fn ensemble(
+    cluster: &ZookeeperCluster,
+    mut spec: Value,
+    bootstrap: Option<Bootstrap>,
+    existing: Option<&ZkEnsemble>,
+) -> Value {
     if let Some(bootstrap) = bootstrap {
         spec["bootstrap"] = json!(bootstrap);
     }
-    let metadata = ObjectMeta {
+    let mut inherited = ExtraMetadata::inherited_from(&spec).untracked();
+    inherited.labels.retain(|key, _| !OLD_SELECTORS.contains(&key.as_str()));
+    let begun = existing.filter(|it| it.status.as_ref().is_some_and(has_begun));
+    let of_claims = begun.map_or(&inherited.labels, |it| &it.spec.storage.claim_metadata.labels);
+    if !of_claims.is_empty() {
+        spec["storage"]["claimMetadata"]["labels"] = json!(of_claims);
+    }
+    let mut metadata = ObjectMeta {
         name: cluster.metadata.name.clone(),
         labels: Some([(SERVES_LABEL.to_owned(), "true".to_owned())].into()),
         owner_references: cluster
@@ -87,7 +102,14 @@ pub fn ensemble(cluster: &ZookeeperCluster, mut spec: Value, bootstrap: Option<B
             .map(|owner| vec![owner]),
         ..ObjectMeta::default()
     };
+    inherited.add_to(&mut metadata);
     json!({"apiVersion": ZkEnsemble::api_version(&()), "kind": ZkEnsemble::kind(&()), "metadata": metadata, "spec": spec})
+}
+
+/// Whether the API server refuses a change of `storage.claimMetadata`.
+fn has_begun(status: &ZkEnsembleStatus) -> bool {
+    let bootstrap = status.operation.as_ref().filter(|it| it.type_ == OperationKind::Bootstrap.name());
+    status.ensemble_id.is_some() && bootstrap.is_none_or(|it| it.seed_member_id.is_some())
 }
 
 /// Returns pravega's third Service. Every ensemble has the other two.

@@ -20,9 +20,13 @@ fn nothing_is_deleted_with_a_cluster_unless_it_has_the_annotation() {
     let mut cluster = of_solr();
     for (annotation, owners, policy) in [("false", 0, "Retain"), ("true", 1, "Delete")] {
         cluster.annotations_mut().insert(DELETE_ANNOTATION.to_owned(), annotation.to_owned());
-        let ensemble: ZkEnsemble =
-            from_value(objects::ensemble(&cluster, translate::spec(&cluster).accepted().unwrap(), None))
-                .unwrap();
+        let ensemble: ZkEnsemble = from_value(objects::ensemble(
+            &cluster,
+            translate::spec(&cluster).accepted().unwrap(),
+            None,
+            None,
+        ))
+        .unwrap();
         assert_eq!(ensemble.owner_references().len(), owners);
         assert_eq!(
             json!(ensemble.spec.storage.retention),
@@ -108,4 +112,18 @@ fn the_status_replaces_that_of_the_old_servers_once() {
         .map(|at| cluster.status.pointer(at));
     assert_eq!(json!(shown), json!([5, 0, "False", "why"]));
     assert_eq!(status::next(&cluster, None, &[], Some(&error), Timestamp::now()), cluster.status);
+}
+
+#[test]
+fn the_ensemble_and_new_claims_get_the_labels_by_which_nothing_is_deleted() {
+    let spec = with(json!({"labels": {"team": "search", "argocd.argoproj.io/instance": "shop"}}))
+        .accepted()
+        .unwrap();
+    let wanted = |existing| objects::ensemble(&of_solr(), spec.clone(), None, existing);
+    assert_eq!(wanted(None)["metadata"]["labels"], json!({"team": "search", SERVES_LABEL: "true"}));
+    assert_eq!(wanted(None)["spec"]["storage"]["claimMetadata"], json!({"labels": {"team": "search"}}));
+
+    let begun: ZkEnsemble =
+        from_value(json!({"metadata": {}, "spec": spec, "status": {"ensembleID": "0a"}})).unwrap();
+    assert_eq!(wanted(Some(&begun))["spec"], spec);
 }

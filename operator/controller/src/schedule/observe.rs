@@ -7,7 +7,8 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{
-    ARTIFACT_FINALIZER, BackupPhase, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble, condition,
+    ARTIFACT_FINALIZER, BackupPhase, ExtraMetadata, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble,
+    condition,
 };
 use zke_plan::removal::REMOVAL_LIMIT_S;
 use zke_plan::retention::{Outcome, ScheduledBackup};
@@ -33,6 +34,8 @@ pub struct Observation {
     pub hibernates: bool,
     /// The missing object without which no backup can succeed.
     pub missing: Option<JobFailure>,
+    /// The metadata that new backups inherit from the ensemble.
+    pub inherited: ExtraMetadata,
 }
 
 impl Observation {
@@ -56,14 +59,14 @@ impl Observation {
             .await
             .map_err(Error::kubernetes("listing the ensembles"))?;
         let referenced = ensembles.iter().flat_map(|ensemble| restored_from(&ensemble.data));
-        let hibernates = ensembles
-            .iter()
-            .any(|ensemble| is_scheduled(ensemble) && ensemble.data["spec"]["hibernate"] == true);
+        let spec = ensembles.iter().find(|ensemble| is_scheduled(ensemble)).map(|it| &it.data["spec"]);
+        let hibernates = spec.is_some_and(|spec| spec["hibernate"] == true);
+        let inherited = spec.map(ExtraMetadata::inherited_from).unwrap_or_default().untracked();
         let restores = restores::unfinished(client, &namespace).await?;
         let restored =
             restores.iter().filter_map(|restore| restore.data["spec"]["backupRef"]["name"].as_str());
         let referenced = referenced.chain(restored).map(str::to_owned).collect();
-        let missing = if ensembles.iter().any(is_scheduled) {
+        let missing = if spec.is_some() {
             destination::missing(client, &namespace, &schedule.spec.template.destination).await?
         } else {
             Some(job_failure(
@@ -71,7 +74,7 @@ impl Observation {
                 format!("there is no ZkEnsemble {}", schedule.spec.ensemble_ref.name),
             ))
         };
-        Ok(Self { backups, others, referenced, hibernates, missing })
+        Ok(Self { backups, others, referenced, hibernates, missing, inherited })
     }
 
     /// Returns the failure of the last backup, if it did not find the bucket of the template. Only Jobs reach buckets.

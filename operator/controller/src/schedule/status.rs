@@ -232,6 +232,7 @@ status:
             referenced: BTreeSet::new(),
             hibernates: false,
             missing: None,
+            inherited: Default::default(),
         }
     }
 

@@ -7,12 +7,11 @@ use k8s_openapi::api::networking::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use zke_api::ENSEMBLE_LABEL;
 
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
-use crate::model::names::{
-    ADMIN_PORT, CLIENT_PORT, ENSEMBLE_LABEL, HTTP_PORT, METRICS_PORT, PEER_PORT, SECURE_CLIENT_PORT,
-};
+use crate::model::names::{ADMIN_PORT, CLIENT_PORT, HTTP_PORT, METRICS_PORT, PEER_PORT, SECURE_CLIENT_PORT};
 
 /// Annotation on the policy: the other policies that select the members. While they exist, this policy has no rules for
 /// clients and metrics.

@@ -20,6 +20,7 @@ use crate::job::{destination, objects};
 use crate::kubernetes::apply::post_params;
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
+use crate::model::metadata::inherit_untracked;
 use crate::model::{image, update_policy};
 use crate::text::digest;
 
@@ -106,7 +107,8 @@ async fn back_up(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
         if let Some(missing) = destination::missing(client, &names.namespace, &destination).await? {
             return Err(Error::UpgradeHeld(missing.message));
         }
-        let backup = ZkBackup::new(&name, ZkBackupSpec::new(&names.name, destination));
+        let mut backup = ZkBackup::new(&name, ZkBackupSpec::new(&names.name, destination));
+        backup.metadata = inherit_untracked(ensemble, backup.metadata);
         backups.create(&post_params(), &backup).await.map_err(Error::kubernetes("creating a ZkBackup"))?;
         return Err(Error::UpgradeWaits(format!("zkb/{name}")));
     };

@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::job::objects;
 use crate::kubernetes::apply::post_params;
 use crate::model::ensemble::Ensemble;
-use crate::model::metadata::inherit;
+use crate::model::metadata::inherit_untracked;
 
 /// The time for which clients wait for the pod of the backup to start. It is enough to attach a volume and pull an image.
 const START_LIMIT_S: i64 = 120;
@@ -72,7 +72,7 @@ pub async fn create(
         deletion_policy: DeletionPolicy::Retain,
         source: BackupSource::default(),
     };
-    let backup = ZkBackup { metadata: inherit(Some(ensemble), metadata), spec, status: None };
+    let backup = ZkBackup { metadata: inherit_untracked(ensemble, metadata), spec, status: None };
     let api = Api::namespaced(client.clone(), &ensemble.names.namespace);
     api.create(&post_params(), &backup)
         .await

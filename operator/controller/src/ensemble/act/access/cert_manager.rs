@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, CustomResource, ResourceExt};
 use serde::{Deserialize, Serialize};
-use zke_api::{IssuerRef, SecretRef};
+use zke_api::{ExtraMetadata, IssuerRef, SecretRef};
 
 use crate::certificates::secrets;
 use crate::error::Error;
@@ -21,6 +21,8 @@ const CERTIFICATE_ANNOTATION: &str = "cert-manager.io/certificate-name";
 #[serde(rename_all = "camelCase")]
 pub struct CertificateSpec {
     secret_name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    secret_template: Option<ExtraMetadata>,
     issuer_ref: IssuerRef,
     #[serde(default)]
     common_name: String,
@@ -52,8 +54,11 @@ pub async fn request(
         return Err(Error::NameTaken { object: format!("Secret {name}"), ensemble: names.name.clone() });
     }
     let (ip_addresses, dns_names) = hosts.iter().cloned().partition(|host| host.parse::<IpAddr>().is_ok());
+    // cert-manager refuses some annotations in this template.
+    let labels = ensemble.spec.inherited_metadata.clone().unwrap_or_default().untracked().labels;
     let spec = CertificateSpec {
         secret_name: name.clone(),
+        secret_template: (!labels.is_empty()).then(|| ExtraMetadata { labels, ..ExtraMetadata::default() }),
         issuer_ref: issuer.clone(),
         common_name: names.client_service(),
         dns_names,
