@@ -1,6 +1,7 @@
 //! Renders the pod of a member, and its `zoo.cfg`, from the spec. Jobs copy their placement and user from it. Pure.
 
 pub mod access_settings;
+mod anti_affinity;
 mod follow;
 mod kerberos;
 pub mod live;
@@ -37,7 +38,7 @@ impl Template {
         ensemble.spec.check_resources().map_err(Error::Spec)?;
         let own = Self::render(ensemble);
         let Some(overlay) = &ensemble.spec.pod_template else { return Ok(own) };
-        Ok(Self { pods: overlay::apply(&own.pods, overlay)?, ..own })
+        Ok(Self { pods: anti_affinity::spare_jobs(overlay::apply(&own.pods, overlay)?), ..own })
     }
 
     /// Renders the template without `spec.podTemplate`.
