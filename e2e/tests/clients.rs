@@ -4,6 +4,7 @@
 //! No Kubernetes cluster is needed. Missing tools (kazoo, Maven, a JDK) are installed.
 
 mod command_line;
+mod dev;
 mod examples;
 mod group;
 mod programs;

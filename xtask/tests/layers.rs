@@ -27,7 +27,7 @@ const RULES: [(&str, Rules); 7] = [
     }),
     ("server/front/src/lib.rs", Rules {
         layers: &[
-            "admission auth relay requests verdict", "options telemetry", "endings", "connection", "hub",
+            "admission auth faults relay requests verdict", "options telemetry", "endings", "connection", "hub",
             "admission_queue", "clients", "login socket",
         ],
         exceptions: &[],
@@ -35,7 +35,7 @@ const RULES: [(&str, Rules); 7] = [
     ("server/zkd/src/lib.rs", Rules {
         layers: &[
             "files", "config", "process sockets tls", "access membership", "daemon existing_data", "follow",
-            "monitoring", "admin ports", "commands start", "command_line",
+            "monitoring", "admin ports", "commands start", "dev", "command_line",
         ],
         exceptions: &[],
     }),

@@ -60,6 +60,8 @@ pub(crate) enum Evidence {
     Closed(SocketAddr),
     Connection(SocketAddr, Facts),
     MemberLost(MemberId),
+    /// A request to `zkd dev` expired the session of this client.
+    Requested(Option<SocketAddr>),
     Nothing,
 }
 
@@ -131,6 +133,16 @@ impl Endings {
         }
     }
 
+    /// Like [`ended`](Self::ended), for a session that `zkd dev` has expired.
+    pub(crate) fn expired_on_request(&self, session: SessionId, evidence: Option<Evidence>) {
+        let Some(home) = self.homes.lock().remove(&session).filter(|home| home.is_here) else { return };
+        let peer = match evidence.as_ref().or(home.evidence.as_deref()) {
+            Some(Evidence::Connection(peer, _)) => Some(*peer),
+            _ => None,
+        };
+        self.queue(Kind::Expired, session, Evidence::Requested(peer));
+    }
+
     /// Forgets a session that had ended already when the leader expired it.
     pub(crate) fn forget(&self, session: SessionId) {
         self.homes.lock().remove(&session);
@@ -196,6 +208,9 @@ fn explain(
         Evidence::MemberLost(member) => {
             let text = format!("its member {} stopped, restarted or was cut off; {TOO_LATE}", name(*member));
             (None, Reason::MemberLost, text)
+        }
+        Evidence::Requested(peer) => {
+            (*peer, Reason::ClosedByMember, "a request to zkd dev expired the session".to_owned())
         }
         Evidence::Nothing => {
             (None, Reason::Unknown, "this member has no record of the session's last connection".to_owned())

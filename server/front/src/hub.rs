@@ -10,6 +10,7 @@
 //! The folder has the commands and read barriers that connections wait for, and the wake-ups between threads.
 
 pub mod barriers;
+mod injection;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -30,6 +31,7 @@ use crate::connection::client_origin::ClientOrigin;
 use crate::connection::pending::Pending;
 use crate::connection::{Access, CloseStage, Connection, ConnectionId, SharedEvents, Watches};
 use crate::endings::{Endings, Evidence};
+use crate::faults::Faults;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::digest_log::DigestLog;
 use crate::telemetry::quota_log::QuotaLog;
@@ -61,6 +63,8 @@ pub struct Hub {
     pub(crate) clock: OnceLock<Box<dyn Fn() -> Duration + Send + Sync>>,
     /// The audit log, if it is enabled and has been started.
     pub audit: OnceLock<Audit>,
+    /// Set only in a member of `zkd dev`.
+    pub faults: OnceLock<Box<dyn Faults>>,
     /// Term of the last applied entry, or 0 before the first one in this process.
     term: AtomicU64,
     stats: Arc<Stats>,
@@ -103,6 +107,7 @@ impl Hub {
             endings: Endings::default(),
             clock: OnceLock::new(),
             audit: OnceLock::new(),
+            faults: OnceLock::new(),
             term: AtomicU64::new(0),
             stats,
         }
@@ -179,7 +184,11 @@ impl Hub {
             }
             (Command::CloseSession { session, .. }, Ok(_)) => {
                 let evidence = self.cut_session(*session, Cause::Expiry);
-                self.endings.ended(*session, client.map(Evidence::Closed).or(evidence));
+                if client.is_none() && self.faults.get().is_some_and(|faults| faults.is_expired(*session)) {
+                    self.endings.expired_on_request(*session, evidence);
+                } else {
+                    self.endings.ended(*session, client.map(Evidence::Closed).or(evidence));
+                }
             }
             (Command::CloseSession { session, .. }, Err(_)) if state.session(*session).is_none() => {
                 self.endings.forget(*session);
@@ -371,6 +380,7 @@ impl Hub {
             connection.record_cause(Cause::NotServing);
             connection.end(CloseStage::Cut);
         }
+        self.inject_fault(&connection, applied);
         if connection.is_attached() {
             if connection.complete(applied, state, &self.watches) {
                 self.apply.lock().to_wake.push(connection);

@@ -16,6 +16,7 @@ pub mod auth;
 pub mod clients;
 pub mod connection;
 pub mod endings;
+pub mod faults;
 pub mod hub;
 pub mod login;
 pub mod options;

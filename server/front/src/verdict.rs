@@ -77,6 +77,10 @@ pub enum CloseReason {
     Balance,
     #[error("the member was shutting down")]
     Shutdown,
+    #[error("a request to zkd dev disconnected the session")]
+    DevDisconnect,
+    #[error("a request to zkd dev dropped the reply to a write")]
+    DevLostReply,
 }
 
 /// The state of a connection at its end.

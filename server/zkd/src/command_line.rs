@@ -1,9 +1,12 @@
-//! The command line: the settings of a server, or a one-shot command.
+//! The command line: the settings of a server, `zkd dev`, or a one-shot command.
 
-use clap::Parser;
+use std::path::PathBuf;
+
+use clap::{Parser, Subcommand};
 
 use crate::commands::Command;
 use crate::config::{Arguments, FOLLOW_KEY};
+use crate::dev;
 
 /// A coordination service that speaks Apache ZooKeeper's client protocol.
 #[derive(Debug, Clone, Parser)]
@@ -19,7 +22,21 @@ pub struct CommandLine {
     follow: Option<String>,
 
     #[command(subcommand)]
-    pub command: Option<Command>,
+    pub command: Option<Action>,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+pub enum Action {
+    /// Run a throwaway ensemble for development and tests, with faults on request
+    Dev(dev::Options),
+    /// Run a member for `zkd dev`
+    #[command(hide = true)]
+    DevMember(dev::member::Member),
+    /// Create and delete the directory of `zkd dev`
+    #[command(hide = true)]
+    DevDirectory { parent: PathBuf },
+    #[command(flatten)]
+    Once(Box<Command>),
 }
 
 impl CommandLine {
@@ -44,7 +61,7 @@ mod tests {
     #[test]
     fn a_subcommand_neither_needs_nor_accepts_server_arguments() {
         let verify = CommandLine::try_parse_from(["zkd", "verify", "a.zks"]).expect("valid");
-        assert!(matches!(verify.command, Some(Command::Verify(_))));
+        assert!(matches!(verify.command, Some(Action::Once(once)) if matches!(*once, Command::Verify(_))));
         let served = CommandLine::try_parse_from(["zkd", "--data-dir", "d"]).expect("valid");
         assert!(served.command.is_none());
         CommandLine::try_parse_from(["zkd", "--data-dir", "d", "verify", "a.zks"]).expect_err("both");

@@ -9,6 +9,7 @@
 
 mod arguments;
 mod check;
+mod dev;
 mod follow;
 pub mod kerberos;
 mod live;
@@ -31,6 +32,7 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 pub use arguments::Arguments;
+pub(crate) use arguments::property;
 pub use check::{Report, check};
 pub(crate) use follow::KEY as FOLLOW_KEY;
 pub use follow::{Followed, OldServer};
@@ -59,6 +61,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The directory for the log; the same as `data_dir` unless `dataLogDir` is set.
     pub log_dir: PathBuf,
+    /// The size of a log segment on a large volume.
+    pub log_segment_bytes: u64,
     /// The `dataDir` and `dataLogDir` that other images of ZooKeeper use. Empty unless the variables of the image
     /// configure this server.
     pub dirs_of_other_images: Vec<(PathBuf, PathBuf)>,

@@ -12,6 +12,7 @@ pub mod command_line;
 pub mod commands;
 pub mod config;
 pub mod daemon;
+pub mod dev;
 mod existing_data;
 mod files;
 mod follow;

@@ -10,11 +10,11 @@ use std::process::{Command, ExitCode};
 use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::access::kerberos;
-use zkd::command_line::CommandLine;
+use zkd::command_line::{Action, CommandLine};
 use zkd::config::{Arguments, Config, Ensemble};
 use zkd::process::shutdown::StopReason;
 use zkd::process::{logging, open_files};
-use zkd::{commands, start};
+use zkd::{commands, dev, start};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -25,12 +25,25 @@ const TERMINATION_LOG: &str = "/dev/termination-log";
 fn main() -> anyhow::Result<ExitCode> {
     let line = CommandLine::parse();
     let (serve, command) = (line.serve(), line.command);
-    if let Some(command) = command {
-        return Ok(commands::run(command));
+    match command {
+        None => serve_with(|| run(&serve)),
+        Some(Action::Once(command)) => Ok(commands::run(*command)),
+        Some(Action::Dev(options)) => Ok(report(dev::run(&options))),
+        Some(Action::DevMember(member)) => serve_with(|| run_dev_member(&member)),
+        Some(Action::DevDirectory { parent }) => Ok(report(dev::directory::own(&parent))),
     }
+}
+
+fn report(outcome: anyhow::Result<()>) -> ExitCode {
+    let Err(error) = outcome else { return ExitCode::SUCCESS };
+    eprintln!("{error:#}");
+    ExitCode::FAILURE
+}
+
+fn serve_with(run: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<ExitCode> {
     open_files::enlarge_table();
     logging::init().context("cannot start the thread that writes the log")?;
-    let Err(error) = run(&serve) else { return Ok(ExitCode::SUCCESS) };
+    let Err(error) = run() else { return Ok(ExitCode::SUCCESS) };
     if let Ok(mut file) = File::options().append(true).open(TERMINATION_LOG) {
         let _ = writeln!(file, "{}", format!("{error:#}").replace('\n', " "));
     }
@@ -55,6 +68,15 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         StopReason::Restart => {
             restart(&program.context("cannot find this program to start it again")?, variables)
         }
+    }
+}
+
+fn run_dev_member(member: &dev::member::Member) -> anyhow::Result<()> {
+    use_small_pages();
+    let program = env::current_exe().context("cannot find this program")?;
+    match member.run()? {
+        StopReason::Stopped => Ok(()),
+        StopReason::Restart => restart(&program, Vec::new()),
     }
 }
 

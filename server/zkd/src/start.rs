@@ -26,7 +26,7 @@ use zke_tree::newest_apply_level;
 
 use crate::access::Access;
 use crate::admin::{self, Disk, Front};
-use crate::config::{Config, LOG_SEGMENT_BYTES, Loaded};
+use crate::config::{Config, Loaded};
 use crate::daemon::Daemon;
 use crate::existing_data::neighbours::Neighbours;
 use crate::existing_data::recovery::finish_recovery;
@@ -59,6 +59,11 @@ const AUDIT_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Runs a server until it is asked to stop, or cannot continue. Without an error, the log is written when this returns.
 pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
+    run_with(loaded, |_| {})
+}
+
+/// Like [`run`]. Calls `prepare` on the runtime of the listeners, before the first client is admitted.
+pub(crate) fn run_with(loaded: Loaded, prepare: impl FnOnce(&Arc<Clients>)) -> anyhow::Result<StopReason> {
     abort_on_panic();
     let Loaded { config, warnings } = loaded;
     logging::set_filter(config.log_filter.as_deref());
@@ -70,7 +75,8 @@ pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
     let admin = runtime("admin", ADMIN_THREADS)?;
     let front = runtime(workers::NAME, FRONT_THREADS)?;
     let signalled = shutdown::listen(&front).context("cannot wait for signals")?;
-    let outcome = front.block_on(serve(config, &raft, &admin, &signalled)).inspect(|_| logging::finish(""));
+    let outcome =
+        front.block_on(serve(config, &raft, &admin, &signalled, prepare)).inspect(|_| logging::finish(""));
     // A signal cancels a restart. Check this after all waits, because the next run does not get the signal.
     let outcome = outcome.map(|reason| if signalled.is_cancelled() { StopReason::Stopped } else { reason });
     // Remaining tasks, such as peer streams or a blocked read of a mounted file, end with the process.
@@ -110,6 +116,7 @@ async fn serve(
     raft: &Runtime,
     admin: &Runtime,
     signalled: &CancellationToken,
+    prepare: impl FnOnce(&Arc<Clients>),
 ) -> anyhow::Result<StopReason> {
     let stats = Arc::new(Stats::default());
     let hub = Arc::new(Hub::new(
@@ -202,6 +209,7 @@ async fn serve(
         raft.spawn(reconfig_ports::follow(Arc::clone(&daemon), *my_id, peers, security));
     }
     let clients = &daemon.clients;
+    prepare(clients);
     let client_ports = client_ports(&daemon.config).await?;
     let proposer = member.clone();
     let workers = Workers::start(move || proposer.send_queued());
@@ -346,7 +354,7 @@ fn setup(
     Setup {
         disk,
         log_disk,
-        segment_bytes_max: LOG_SEGMENT_BYTES,
+        segment_bytes_max: config.log_segment_bytes,
         name: members.own_node().name,
         joins_by_itself: !managed,
         fresh_member_id: rand::random::<u64>().max(1),

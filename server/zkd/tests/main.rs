@@ -4,6 +4,7 @@
 mod archive;
 mod client;
 mod console;
+mod dev;
 mod ensemble;
 mod fetch;
 mod members;

@@ -31,6 +31,11 @@ impl Python {
         Self::with("python", &[KAZOO], progress)
     }
 
+    /// Like [`prepare`](Self::prepare), with pytest.
+    pub fn with_pytest(progress: &Progress) -> Result<Self> {
+        Self::with("pytest", &[KAZOO, "pytest==9.2.0"], progress)
+    }
+
     /// Creates an environment with other packages unless it exists.
     pub fn with(name: &str, requirements: &[&str], progress: &Progress) -> Result<Self> {
         let base = Program::new("python3")

@@ -77,6 +77,11 @@ async fn begin<R: AsyncRuntime>(
     connection: &Arc<Connection>,
     request: ConnectRequest,
 ) -> bool {
+    // This comes first, so that the attempt neither renews the session nor shows that it has expired.
+    if clients.hub.refuses(request.session_id) {
+        connection.end(CloseStage::Cut);
+        return false;
+    }
     if !caught_up(clients, &request).await {
         let reason = Reason::Behind { seen: request.last_zxid_seen };
         clients.refusal_log.log(Some(connection.peer().ip()), &reason);

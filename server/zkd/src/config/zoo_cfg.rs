@@ -232,6 +232,7 @@ fn finish(
     Ok(Config {
         data_dir: directories.data,
         log_dir: directories.log,
+        log_segment_bytes: super::LOG_SEGMENT_BYTES,
         dirs_of_other_images: Vec::new(),
         clients,
         init_limit_ticks: settings.take_as("initLimit", read_shown)?.unwrap_or(10),
