@@ -85,10 +85,13 @@ impl Cluster {
         Ok(self.first_process()?.is_some())
     }
 
-    /// Starts the cluster unless it is running, and waits until three nodes are Ready. The
-    /// cluster's first process is a copy of the calling program, which must therefore call
-    /// [`crate::inside::main`] if its first argument is [`INSIDE`].
-    pub fn up(&self, machine: &Machine, progress: &Progress) -> Result<()> {
+    /// Whether the cluster was started and not removed since. Unlike the other methods, this works on every system.
+    pub fn has_state(&self) -> bool {
+        self.state.join("machine.json").exists()
+    }
+
+    /// Fails if something else on this machine has the addresses that a start needs.
+    pub fn check_addresses(&self) -> Result<()> {
         if let Some(other) = self.other_checkouts_process()? {
             bail!(
                 "the local cluster of another checkout is running (process {}, state in {}); \
@@ -97,6 +100,14 @@ impl Cluster {
                 other.state.display()
             );
         }
+        if self.is_running()? { Ok(()) } else { host_link::check_range_is_free() }
+    }
+
+    /// Starts the cluster unless it is running, and waits until three nodes are Ready. The
+    /// cluster's first process is a copy of the calling program, which must therefore call
+    /// [`crate::inside::main`] if its first argument is [`INSIDE`].
+    pub fn up(&self, machine: &Machine, progress: &Progress) -> Result<()> {
+        self.check_addresses()?;
         if self.is_running()? {
             self.warn_if_started_from_other_parts(machine, progress);
         } else {
@@ -204,7 +215,6 @@ impl Cluster {
 
     fn start(&self, machine: &Machine) -> Result<()> {
         self.sweep()?;
-        host_link::check_range_is_free()?;
         let logs = self.state.join("logs");
         if logs.exists() {
             fs::remove_dir_all(&logs).context("remove the last run's logs")?;

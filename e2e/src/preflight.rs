@@ -13,7 +13,10 @@ const MIN_MEMORY_MIB: u64 = 5 * 1024;
 /// Required disk space, for build caches, images, and volumes that grow as they are written.
 const MIN_DISK_MIB: u64 = 12 * 1024;
 
-/// Runs the checks that need no other programs.
+/// Runs xtask as root. sudo resets PATH even with -E, and rustup finds its toolchains through HOME.
+pub const AS_ROOT: &str = r#"sudo -E env "PATH=$PATH" "HOME=$HOME" cargo xtask"#;
+
+/// Runs the checks that need no further packages.
 pub fn check(checkout: &Checkout) -> Result<()> {
     let mut problems = Vec::new();
     if !cfg!(target_os = "linux") {
@@ -21,7 +24,13 @@ pub fn check(checkout: &Checkout) -> Result<()> {
     }
     if !rustix::process::geteuid().is_root() {
         bail!(
-            "the local cluster needs root, for namespaces, mounts and cgroups; try `sudo -E cargo xtask up`"
+            "the local cluster needs root, for namespaces, mounts and cgroups; run `{AS_ROOT} up --kubernetes`"
+        );
+    }
+    if !is_privileged() {
+        bail!(
+            "the local cluster needs namespaces, mounts, cgroups and /dev/kmsg, which root may not use here; \
+             start the container with --privileged"
         );
     }
     programs(&mut problems);
@@ -43,9 +52,6 @@ fn unshare() -> Program {
 
 /// Runs the checks that need the Debian packages.
 pub fn check_networking() -> Result<()> {
-    if !unshare().arg("true").succeeds() {
-        bail!("cannot create namespaces; in a container, run it with --privileged");
-    }
     let rule = "iptables -t nat -A OUTPUT -m comment --comment zke -m statistic --mode random --probability 0.5 -j RETURN \
                 && iptables -t nat -A POSTROUTING -m conntrack --ctstate DNAT -j MASQUERADE";
     if let Err(error) = unshare().args(["sh", "-c", rule]).run() {
@@ -82,20 +88,11 @@ fn kernel(problems: &mut Vec<String>) {
     if !Path::new("/dev/loop-control").exists() && !Program::new("modprobe").arg("loop").succeeds() {
         problems.push("there is no /dev/loop-control: volumes need loop devices (modprobe loop)".to_owned());
     }
-    if !Path::new("/dev/kmsg").exists() {
-        problems.push(
-            "there is no /dev/kmsg, which the kubelet reads; in a container, run it with --privileged"
-                .to_owned(),
-        );
-    }
     for kind in ["xfs", "overlay"] {
         let known = || fs::read_to_string("/proc/filesystems").is_ok_and(|list| list.contains(kind));
         if !known() && !Program::new("modprobe").arg(kind).succeeds() && !known() {
             problems.push(format!("the kernel does not know the file system {kind} (modprobe {kind})"));
         }
-    }
-    if !has_cgroups() {
-        problems.push("no writable cgroup hierarchy is mounted at /sys/fs/cgroup".to_owned());
     }
 }
 

@@ -57,7 +57,7 @@ impl Scenario {
         let progress = Progress::default();
         let cluster = Cluster::new(checkout.clone(), upstream::kubectl(&progress)?);
         if !cluster.is_running()? {
-            bail!("the local cluster is not running; start it with `cargo xtask up`");
+            bail!("the local cluster is not running; start it with `cargo xtask up --kubernetes`");
         }
         let kubectl = cluster.kubectl();
         let python = Python::prepare(&progress)?;

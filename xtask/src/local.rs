@@ -1,6 +1,9 @@
 //! Starts the local Kubernetes. The cheapest checks come first.
 
-use anyhow::{Context, Result};
+use std::fs;
+use std::io::ErrorKind;
+
+use anyhow::{Context, Result, ensure};
 use zke_e2e::cluster::Cluster;
 use zke_e2e::inside::Machine;
 use zke_e2e::{go, packages, preflight, upstream};
@@ -36,12 +39,38 @@ pub fn cluster_up(checkout: &Checkout, progress: &Progress) -> Result<Cluster> {
     Ok(cluster)
 }
 
+/// Returns why the cluster cannot run here, or `None` if it can or does. Installs missing packages.
+pub fn obstacle(checkout: &Checkout, progress: &Progress) -> Result<Option<anyhow::Error>> {
+    let cluster = cluster(checkout);
+    if cluster.has_state() && cluster.is_running()? {
+        return Ok(None);
+    }
+    Ok(prepare(checkout, progress).and_then(|()| cluster.check_addresses()).err())
+}
+
+/// Stops the cluster, and removes its state with `target/local/env`.
 pub fn down(checkout: &Checkout, progress: &Progress) -> Result<()> {
-    let cluster = Cluster::new(checkout.clone(), "kubectl".into());
+    let cluster = cluster(checkout);
     let _lock = cluster.lock()?;
-    cluster.down(progress)
+    if preflight::is_privileged() {
+        return cluster.down(progress);
+    }
+    ensure!(
+        !cluster.has_state(),
+        "only root with its privileges can remove the local cluster; run `{} down`",
+        preflight::AS_ROOT
+    );
+    match fs::remove_file(checkout.local().join("env")) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.context("remove target/local/env"),
+    }
 }
 
 pub fn is_running(checkout: &Checkout) -> Result<bool> {
-    Cluster::new(checkout.clone(), "kubectl".into()).is_running()
+    cluster(checkout).is_running()
+}
+
+/// Returns the cluster for calls that need no kubectl.
+pub fn cluster(checkout: &Checkout) -> Cluster {
+    Cluster::new(checkout.clone(), "kubectl".into())
 }

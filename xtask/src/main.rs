@@ -20,6 +20,7 @@ mod image;
 mod kazoo;
 mod local;
 mod migration;
+mod plain;
 mod release;
 mod servers;
 mod test;
@@ -36,9 +37,9 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start the local Kubernetes with a Ready ensemble; installs and builds what is missing.
+    /// Start an ensemble: on a local Kubernetes with the operator, or as three processes where that cannot run.
     Up(up::Options),
-    /// Stop the local Kubernetes and remove everything that it created, except build caches.
+    /// Stop what `up` started and remove everything that it created, except build caches.
     Down,
     /// Run the quick tests. With --all, run every stage.
     Test(test::Options),
@@ -89,6 +90,8 @@ enum Command {
 enum Cluster {
     /// Start three nodes, unless they are running.
     Up,
+    /// Stop the nodes, but not the members that run without Kubernetes.
+    Down,
 }
 
 fn main() -> ExitCode {
@@ -113,7 +116,7 @@ fn run() -> Result<()> {
     let progress = Progress::default();
     match Arguments::parse().command {
         Command::Up(options) => up::up(&checkout, &options, &progress),
-        Command::Down => local::down(&checkout, &progress),
+        Command::Down => up::down(&checkout, &progress),
         Command::Test(options) => test::test(&checkout, &options, &progress),
         Command::Lint => test::lint(&checkout, &progress),
         Command::Image(options) => image::write(&checkout, &options, &progress),
@@ -131,5 +134,6 @@ fn run() -> Result<()> {
         Command::Crds => crds::write(&checkout),
         Command::Fixtures { commit } => fixtures::record(&checkout, &commit),
         Command::Cluster(Cluster::Up) => local::cluster_up(&checkout, &progress).map(drop),
+        Command::Cluster(Cluster::Down) => local::down(&checkout, &progress),
     }
 }

@@ -19,6 +19,7 @@ use zke_kit::progress::{Progress, Step, clock};
 
 use crate::image::{SERVER, quick};
 use crate::local;
+use crate::plain::Plain;
 
 use history::Records;
 use needs::Machine;
@@ -144,7 +145,8 @@ fn serve(checkout: &Checkout, request: &Request, options: &Options, progress: &P
             false => Ok(()),
         };
         report_times(&stages, progress);
-        outcome.and(ended)
+        let restored = if options.keep { Ok(()) } else { Plain(checkout).restore_env() };
+        outcome.and(ended).and(restored)
     };
     for (stage, reason) in skipped {
         progress.say(&format!("  {:>10}  {}: {reason} ({})", "skipped", stage.name(), facts(&stage)));

@@ -1,5 +1,7 @@
 //! `cargo xtask up`: installs and starts everything that a working ensemble needs. Steps that are already done are
 //! skipped.
+//!
+//! Only the checks of the machine choose between the local Kubernetes and plain members. A later failure is an error.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -17,6 +19,7 @@ use zke_kit::python::Python;
 
 use crate::image::{self, Images, OPERATOR, SERVER, quick};
 use crate::local;
+use crate::plain::{HOSTS_VARIABLE, Plain};
 
 use quickstart::Access;
 
@@ -36,6 +39,12 @@ const BOTH_COMPILERS_MIB: u64 = 7 * 1024;
 
 #[derive(Args, Debug, Default)]
 pub struct Options {
+    /// Fail if the local Kubernetes cannot run.
+    #[arg(long, conflicts_with = "no_kubernetes")]
+    kubernetes: bool,
+    /// Start three members without Kubernetes and operator, even where those can run.
+    #[arg(long, conflicts_with_all = ["kubeconfig", "registry"])]
+    no_kubernetes: bool,
     /// Use the cluster of this kubeconfig instead of a local one. Its nodes need the images: see
     /// --registry.
     #[arg(long, value_name = "FILE")]
@@ -49,8 +58,46 @@ pub struct Options {
 pub fn up(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
     match &options.kubeconfig {
         Some(kubeconfig) => existing::up(checkout, kubeconfig, options.registry.as_deref(), progress),
-        None => up_here(checkout, progress),
+        None if options.kubernetes => up_here(checkout, progress),
+        None if options.no_kubernetes => up_plain(checkout, "--no-kubernetes was given", progress),
+        None => match local::obstacle(checkout, progress)? {
+            None => up_here(checkout, progress),
+            Some(obstacle) => up_plain(checkout, &format!("{obstacle:#}"), progress),
+        },
     }
+}
+
+pub fn down(checkout: &Checkout, progress: &Progress) -> Result<()> {
+    let lock = local::cluster(checkout).lock()?;
+    Plain(checkout).down(progress)?;
+    drop(lock);
+    local::down(checkout, progress)
+}
+
+/// Starts three members without Kubernetes, unless they are running.
+fn up_plain(checkout: &Checkout, reason: &str, progress: &Progress) -> Result<()> {
+    progress.say(&format!("Starting three members without Kubernetes: {reason}"));
+    let plain = Plain(checkout);
+    plain.build(progress)?;
+    let _lock = local::cluster(checkout).lock()?;
+    let description = plain.up(progress)?;
+    progress.say(&format!(
+        "
+{description}
+
+These three members are plain processes. No operator runs for them.
+Why: {reason}
+For the operator, run `cargo xtask up --kubernetes` as root on Debian, or install it on kind, minikube or another
+cluster: docs/getting-started/install.md
+
+Go on with:
+  source target/local/env    # zke, zkd and ZK_HOSTS for this shell
+  zke status
+  zke set /hello world && zke get /hello
+  cargo xtask test           # run the tests
+  cargo xtask down           # stop the members and remove their data"
+    ));
+    Ok(())
 }
 
 /// Uses the local Kubernetes, and starts it unless it is running.
@@ -74,6 +121,9 @@ pub fn up_here(checkout: &Checkout, progress: &Progress) -> Result<()> {
     let session = progress.step("a client session from this machine", |_| {
         clients::script(checkout, &python, "hello.py").arg(&hosts).output()
     })?;
+    if Plain(checkout).is_running()? {
+        progress.say("the members without Kubernetes are still running; `cargo xtask down` stops them too");
+    }
     progress.say(&closing_message(session.trim(), &access.kubectl.run("get zke quickstart")?));
     Ok(())
 }
@@ -165,7 +215,7 @@ fn write_env(checkout: &Checkout, access: &Access, hosts: &str) -> Result<()> {
         symlink(program, &link).with_context(|| format!("link {}", link.display()))?;
     }
     let text = format!(
-        "export PATH='{}':\"$PATH\"\nexport KUBECONFIG='{}'\nexport ZK_HOSTS='{hosts}'\n",
+        "export PATH='{}':\"$PATH\"\nexport KUBECONFIG='{}'\nexport ZK_HOSTS='{hosts}'\nunset {HOSTS_VARIABLE}\n",
         links.display(),
         access.kubeconfig.display(),
     );

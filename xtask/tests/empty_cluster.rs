@@ -43,7 +43,7 @@ pub fn with(test: impl FnOnce(&EmptyCluster<'_>) -> Result<()>) -> Result<()> {
         let (_servers, registry) = registry::start(folder.path(), &networks)?;
         test(&EmptyCluster { checkout, cluster, folder: folder.path(), registry })
     };
-    run().and(Program::new(XTASK).arg("down").within(LIMIT).run())
+    run().and(Program::new(XTASK).args(["cluster", "down"]).within(LIMIT).run())
 }
 
 impl EmptyCluster<'_> {

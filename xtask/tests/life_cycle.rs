@@ -43,14 +43,14 @@ fn kill(mut child: Child) -> Result<()> {
 #[test]
 #[ignore = "starts and ends the local cluster: cargo xtask test --all"]
 fn an_interrupted_up_leaves_nothing_after_down() -> Result<()> {
-    succeed(&["down"])?;
+    succeed(&["cluster", "down"])?;
     nothing_is_left()?;
     // Kill `up` before, during and after every phase: namespaces, certificates, network, containerd, API server, nodes.
     for moment_ms in [30, 150, 400, 900, 2000, 4000, 7000] {
         let up = xtask(&["cluster", "up"]).stderr(Stdio::null()).spawn().context("start xtask")?;
         thread::sleep(Duration::from_millis(moment_ms));
         kill(up)?;
-        succeed(&["down"])?;
+        succeed(&["cluster", "down"])?;
         nothing_is_left().with_context(|| format!("up was killed after {moment_ms} ms"))?;
     }
     Ok(())
@@ -70,6 +70,6 @@ fn up_works_after_a_killed_up_and_a_killed_cluster() -> Result<()> {
     ensure!(!cluster()?.leftovers()?.is_empty(), "a running cluster must be seen");
     cluster()?.kill()?;
     succeed(&["cluster", "up"])?;
-    succeed(&["down"])?;
+    succeed(&["cluster", "down"])?;
     nothing_is_left()
 }

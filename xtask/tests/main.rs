@@ -7,6 +7,7 @@ mod install;
 mod layers;
 mod life_cycle;
 mod named_tests;
+mod plain;
 mod registry;
 mod release;
 mod targets;

@@ -24,7 +24,7 @@ pub struct Shell {
 impl Shell {
     pub fn new(setup: &str, place: &str) -> Result<Self> {
         let programs = Path::new(env!("CARGO_BIN_EXE_zke")).parent().context("find the programs")?;
-        let setup = format!("exec 2>&1; PATH='{}':$PATH; {setup}", programs.display());
+        let setup = format!("exec 2>&1; unset ZKE_HOSTS; PATH='{}':$PATH; {setup}", programs.display());
         Ok(Self { folder: TempDir::new()?, setup, place: place.to_owned() })
     }
 

@@ -18,6 +18,7 @@ const PLAIN: &[(Stage, &[&str])] = &[
     (Simulation, &["sim::"]),
     (Servers, &["zkd::client::", "released::", "zkd::members::library::"]),
     (Processes, &["zkd::members::", "zkd::archive::", "zkd::", "cli::", "flood::", "xtask::bench::"]),
+    (Processes, &["xtask::plain::"]),
     (Unit, &[""]),
 ];
 

@@ -110,6 +110,8 @@ fn command(tests: &[Test]) -> Program {
         .args(tests.iter().filter_map(|test| Some(test.name.split_once("::")?.1)))
         .directory(&tests[0].folder)
         .env("CARGO_MANIFEST_DIR", &tests[0].folder)
+        // target/local/env may have set it to the user's ensemble.
+        .without_env(crate::plain::HOSTS_VARIABLE)
         // Without a backtrace, the error is the last output.
         .env("RUST_BACKTRACE", "0")
 }
