@@ -223,6 +223,12 @@ impl<R: AsyncRuntime> ServingState<R> {
     async fn next_review(&self) {
         let serving = self.serving.get();
         let sleep_ms = match (serving, self.lease.left_ms(self.core.clock.boot_ms())) {
+            // A new single server admits clients with its next entry. A pause would be a large part of its start.
+            (Serving::No(NotServing::NotYet), _) if self.core.is_its_own_quorum() => {
+                let next = self.core.replica.wait_applied(self.core.replica.applied_index() + 1);
+                let _ = R::timeout(Duration::from_millis(WAITING_REVIEW_MS), next).await;
+                return;
+            }
             (Serving::No(_), _) => WAITING_REVIEW_MS,
             (Serving::Yes, left_ms @ 1..=CHECK_INTERVAL_MS_MAX) => left_ms,
             // A member that is its own quorum serves without a lease.
