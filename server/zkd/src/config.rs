@@ -9,7 +9,7 @@
 
 mod arguments;
 mod check;
-mod dev;
+pub(crate) mod dev;
 mod follow;
 pub mod kerberos;
 mod live;

@@ -6,7 +6,7 @@ use super::settings::Settings;
 use super::zoo_cfg::{self, Trusted};
 use super::{Config, ConfigError, Loaded};
 
-/// The smallest size that a member chooses by itself. It keeps four segments from its start.
+/// The smallest size that a member chooses by itself. It allocates several segments at its start.
 const SEGMENT_BYTES: u64 = 2 << 20;
 
 /// The settings that suit tests better than ZooKeeper's defaults. `-D` overrides them.
@@ -34,36 +34,34 @@ const OWNED: [(&[&str], &str); 5] = [
     (&["zke.mode", super::FOLLOW_KEY], "zkd dev is an ensemble of its own: use zkd --config for this"),
 ];
 
-impl Config {
-    /// Returns the configuration of the member `number`. `addresses` has lines of a `zoo.cfg`, and `properties` are the
-    /// user's.
-    pub(crate) fn of_dev(
-        number: usize,
-        data_dir: &Path,
-        addresses: &str,
-        properties: &[(String, String)],
-    ) -> Result<Loaded, ConfigError> {
-        let mut settings = Settings::new(properties);
-        for (keys, advice) in OWNED {
-            let find = |key: &&str| {
-                if key.ends_with('.') { settings.prefixed(key).next() } else { settings.get(key) }
-            };
-            if let Some(setting) = keys.iter().find_map(find) {
-                return Err(setting.refused(advice));
-            }
-        }
-        let secure = settings.peek("secureClientPort").map(|_| ("secureClientPortAddress", "127.0.0.1"));
-        let defaults = DEFAULTS.into_iter().chain(secure).filter(|(key, _)| settings.get(key).is_none());
-        let defaults: String = defaults.map(|(key, value)| format!("{key}={value}\n")).collect();
-        let file = Path::new("zkd dev");
-        // The directory is set below, because a line cannot hold every path.
-        settings.add_file(file, &format!("dataDir=.\n{defaults}{addresses}"));
-        let config = Config {
-            data_dir: data_dir.to_owned(),
-            log_dir: data_dir.to_owned(),
-            log_segment_bytes: SEGMENT_BYTES,
-            ..zoo_cfg::config(&mut settings, file, None, Trusted::Loopback, |_| Ok(number.to_string()))?
+/// Returns the configuration of the member `number`. `addresses` has lines of a `zoo.cfg`, and `properties` are the
+/// user's.
+pub(crate) fn load(
+    number: usize,
+    data_dir: &Path,
+    addresses: &str,
+    properties: &[(String, String)],
+) -> Result<Loaded, ConfigError> {
+    let mut settings = Settings::new(properties);
+    for (keys, advice) in OWNED {
+        let find = |key: &&str| {
+            if key.ends_with('.') { settings.prefixed(key).next() } else { settings.get(key) }
         };
-        Ok(Loaded { config, warnings: settings.into_warnings() })
+        if let Some(setting) = keys.iter().find_map(find) {
+            return Err(setting.refused(advice));
+        }
     }
+    let secure = settings.peek("secureClientPort").map(|_| ("secureClientPortAddress", "127.0.0.1"));
+    let defaults = DEFAULTS.into_iter().chain(secure).filter(|(key, _)| settings.get(key).is_none());
+    let defaults: String = defaults.map(|(key, value)| format!("{key}={value}\n")).collect();
+    let file = Path::new("zkd dev");
+    // The directory is set below, because a line cannot hold every path.
+    settings.add_file(file, &format!("dataDir=.\n{defaults}{addresses}"));
+    let config = Config {
+        data_dir: data_dir.to_owned(),
+        log_dir: data_dir.to_owned(),
+        log_segment_bytes: SEGMENT_BYTES,
+        ..zoo_cfg::config(&mut settings, file, None, Trusted::Loopback, |_| Ok(number.to_string()))?
+    };
+    Ok(Loaded { config, warnings: settings.into_warnings() })
 }

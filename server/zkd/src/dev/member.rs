@@ -21,7 +21,7 @@ use zke_wire::SessionId;
 
 use super::marks::Marks;
 use super::question::Question;
-use crate::config::{Config, ConfigError, Loaded, property};
+use crate::config::{self, ConfigError, Loaded, property};
 use crate::process::shutdown::StopReason;
 use crate::start;
 
@@ -61,7 +61,7 @@ impl Member {
     }
 
     pub(super) fn config(&self) -> Result<Loaded, ConfigError> {
-        Config::of_dev(self.number, &self.data_dir(), &self.addresses, &self.properties)
+        config::dev::load(self.number, &self.data_dir(), &self.addresses, &self.properties)
     }
 
     pub(super) fn data_dir(&self) -> PathBuf {
