@@ -1,5 +1,6 @@
 //! Compact collections. They depend on nothing else in this crate.
 
+pub(crate) mod allocation;
 pub(crate) mod arena;
 pub(crate) mod capture;
 pub(crate) mod interned;

@@ -20,7 +20,6 @@ use std::vec;
 use bytes::{BufMut, Bytes};
 
 use crate::acl::list_record::{self, ListWriter};
-use crate::acl::table::AclTable;
 use crate::codec::BufMutExt;
 use crate::collections::capture::OriginalSlot;
 use crate::entries::follow_codec::Field as _;
@@ -87,7 +86,7 @@ impl State {
         let config_bytes = facts.overwritten_config.as_ref().map_or(0, Bytes::len);
         let facts_bytes = facts.retired.len() * size_of::<u64>() + config_bytes + facts.moves_bytes();
         let head = FIXED_BYTES + facts_bytes as u64;
-        let lists = lists_bytes(facts.apply_level, acls);
+        let lists = lists_bytes(facts.apply_level, acls.written_bytes(), acls.record_bytes());
         let nodes = NODE_BYTES * self.tree.len() as u64 + self.tree.size_bytes();
         head + self.sessions_bytes() + self.marks.record_bytes() + lists + nodes
     }
@@ -105,7 +104,7 @@ impl State {
     pub fn snapshot_begin(&mut self) -> Snapshot {
         let handle = Arc::new(());
         self.tree.capture.begin(self.tree.nodes.end(), &handle);
-        let version = if expands_lists(self.facts.apply_level, &self.tree.acls) {
+        let version = if expands_lists(self.facts.apply_level, self.tree.acls.written_bytes()) {
             // A dropped snapshot may have left its capture, which this one must not continue.
             self.tree.acls.capture.end();
             VERSION_WRITTEN_OUT
@@ -265,12 +264,12 @@ impl State {
 
 /// Whether a snapshot has version 1. At the first apply level, members of the previous version may still have to
 /// read it.
-fn expands_lists(apply_level: u32, acls: &AclTable) -> bool {
-    apply_level < BOUNDED_APPLY_LEVEL && acls.written_bytes() <= WRITTEN_OUT_MAX_BYTES
+fn expands_lists(apply_level: u32, written_bytes: u64) -> bool {
+    apply_level < BOUNDED_APPLY_LEVEL && written_bytes <= WRITTEN_OUT_MAX_BYTES
 }
 
-fn lists_bytes(apply_level: u32, acls: &AclTable) -> u64 {
-    if expands_lists(apply_level, acls) { acls.written_bytes() } else { acls.record_bytes() }
+fn lists_bytes(apply_level: u32, written_bytes: u64, record_bytes: u64) -> u64 {
+    if expands_lists(apply_level, written_bytes) { written_bytes } else { record_bytes }
 }
 
 /// Moves bytes from the start of `from` to `out`, until `out` has `limit` bytes.

@@ -50,6 +50,8 @@ pub(crate) struct Tree {
     ttl_nodes: usize,
     quota_texts: BTreeMap<Slot, QuotaText>,
     size_bytes: u64,
+    /// The sum of [`Node::content_bytes`].
+    content_bytes: u64,
     digest: u64,
 }
 
@@ -125,6 +127,7 @@ impl Tree {
             quota_texts: BTreeMap::new(),
             // The length of the root's path.
             size_bytes: 1,
+            content_bytes: 0,
             digest: 0,
         }
     }

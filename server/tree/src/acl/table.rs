@@ -3,11 +3,15 @@
 
 use std::sync::Arc;
 
-use crate::acl::access_list::{AccessList, Group};
+use crate::acl::access_list::{AccessList, Grantee, Group, Principal};
 use crate::acl::list_record::{entries_bytes, group_bytes};
+use crate::collections::allocation::{allocated_bytes, shared_bytes};
 use crate::collections::arena::Slot;
 use crate::collections::capture::Capture;
 use crate::collections::interned::Interned;
+
+/// The memory for a list or a group while a snapshot is written, checked or loaded.
+const NUMBERING_BYTES: u64 = 40;
 
 /// A reference to a list in the table. It is valid only on this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +30,8 @@ pub(crate) struct AclTable {
     /// Total size of all lists after expansion.
     written_bytes: u64,
     record_bytes: u64,
+    /// The memory of all lists and groups.
+    content_bytes: u64,
 }
 
 impl AclTable {
@@ -36,6 +42,7 @@ impl AclTable {
             capture: Capture::new(),
             written_bytes: 0,
             record_bytes: 0,
+            content_bytes: 0,
         }
     }
 
@@ -52,6 +59,11 @@ impl AclTable {
     /// An upper bound of the size of all entries and groups in a snapshot that does not expand them.
     pub fn record_bytes(&self) -> u64 {
         self.record_bytes
+    }
+
+    /// The lists' part of [`State::memory_bytes`](crate::State::memory_bytes).
+    pub fn memory_bytes(&self) -> u64 {
+        self.lists.memory_bytes() + self.groups.memory_bytes() + self.content_bytes
     }
 
     pub fn get(&self, acl: AclRef) -> &Arc<AccessList> {
@@ -71,6 +83,7 @@ impl AclTable {
         let acl = self.with_shared_group(acl);
         self.written_bytes += acl.written_bytes() as u64;
         self.record_bytes += entries_bytes(&acl);
+        self.content_bytes += list_memory_bytes(&acl);
         let slot = self.lists.insert(acl);
         self.capture.slot_filled(slot);
         AclRef(slot)
@@ -86,10 +99,12 @@ impl AclTable {
         let Some(list) = self.lists.release(acl.0) else { return };
         self.written_bytes -= list.written_bytes() as u64;
         self.record_bytes -= entries_bytes(&list);
+        self.content_bytes -= list_memory_bytes(&list);
         if !list.group().members().is_empty()
             && let Some(group) = self.groups.release_equal(list.group())
         {
             self.record_bytes -= group_bytes(&group);
+            self.content_bytes -= group_memory_bytes(&group);
         }
         if self.capture.must_keep(acl.0) {
             self.capture.keep(acl.0, list);
@@ -114,6 +129,7 @@ impl AclTable {
         let slot = self.groups.share_equal(acl.group());
         let slot = slot.unwrap_or_else(|| {
             self.record_bytes += group_bytes(acl.group());
+            self.content_bytes += group_memory_bytes(acl.group());
             self.groups.insert(acl.group().clone())
         });
         let shared = self.groups.get(slot);
@@ -125,12 +141,29 @@ impl AclTable {
     }
 }
 
+/// The memory of a list without the members of its group, which it shares.
+fn list_memory_bytes(list: &AccessList) -> u64 {
+    let named = list.entries().iter().map(|entry| match &entry.who {
+        Grantee::One(one) => shared_bytes::<Principal>() + allocated_bytes(one.id.len()),
+        Grantee::Anyone | Grantee::Group => 0,
+    });
+    let entries = allocated_bytes(size_of_val(list.entries())) + named.sum::<u64>();
+    let grants = list.grants().map_or(0, |grants| allocated_bytes(grants.memory_bytes()));
+    shared_bytes::<AccessList>() + shared_bytes::<Group>() + entries + grants + NUMBERING_BYTES
+}
+
+/// The memory of a group, and of its copy in the check of a snapshot.
+fn group_memory_bytes(group: &Group) -> u64 {
+    let ids: u64 = group.members().iter().map(|one| allocated_bytes(one.id.len())).sum();
+    2 * (shared_bytes::<Group>() + allocated_bytes(size_of_val(group.members())) + ids) + NUMBERING_BYTES
+}
+
 #[cfg(test)]
 mod tests {
     use zke_wire::perms;
 
     use super::*;
-    use crate::acl::access_list::{Entry, Grantee, Principal};
+    use crate::acl::access_list::Entry;
 
     fn of_group(perms: i32) -> Arc<AccessList> {
         let member = Principal::of("digest", "a:1").expect("a scheme of lists");
@@ -165,5 +198,6 @@ mod tests {
         table.release(second);
         table.release(third);
         assert_eq!((table.groups.at(0), table.written_bytes, table.record_bytes), (None, 0, 0));
+        assert_eq!(table.content_bytes, 0);
     }
 }

@@ -52,6 +52,11 @@ impl<T> Arena<T> {
         }
     }
 
+    /// The memory of all slots. Free slots count, because only values of this arena can use them again.
+    pub fn memory_bytes(&self) -> u64 {
+        (self.end() as usize * size_of::<Option<T>>() + size_of_val(&self.free[..])) as u64
+    }
+
     pub fn get(&self, index: u32) -> Option<&T> {
         let index = index as usize;
         self.chunks.get(index / CHUNK)?.get(index % CHUNK)?.as_ref()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 
 use crate::collections::arena::{Arena, Slot};
-use crate::collections::slot_table::SlotTable;
+use crate::collections::slot_table::{BYTES_PER_SLOT, SlotTable};
 
 pub(crate) struct Interned<T> {
     items: Arena<Item<T>>,
@@ -78,6 +78,11 @@ impl<T: Eq + Hash> Interned<T> {
     /// One more than the highest index that was ever used.
     pub fn end(&self) -> u32 {
         self.items.end()
+    }
+
+    /// The memory of the tables, without the values.
+    pub fn memory_bytes(&self) -> u64 {
+        self.items.memory_bytes() + BYTES_PER_SLOT * u64::from(self.end())
     }
 
     fn find(&self, value: &Arc<T>) -> Option<Slot> {

@@ -12,6 +12,9 @@ use crate::collections::arena::Slot;
 /// during which no command is applied. For one of 256 shards it takes a few milliseconds.
 pub(crate) const SHARDS: usize = 256;
 
+/// The memory for each slot just after the shards have doubled, which they all do at about the same time. They never shrink.
+pub(crate) const BYTES_PER_SLOT: u64 = 12;
+
 pub(crate) struct SlotTable {
     shards: Vec<HashTable<Slot>>,
 }

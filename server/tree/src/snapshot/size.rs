@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::acl::access_list::AccessList;
-use crate::acl::table::AclTable;
+use foldhash::fast::RandomState;
+use hashbrown::HashSet;
+
+use crate::acl::access_list::{AccessList, Group};
+use crate::acl::list_record::{entries_bytes, group_bytes};
 use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
 use crate::snapshot::{FIXED_BYTES, lists_bytes};
 use crate::tree::record::{NODE_BYTES, Record};
@@ -12,7 +15,8 @@ use crate::tree::record::{NODE_BYTES, Record};
 /// The number of nodes in one page of lengths. Pages keep the memory small if the numbers of the nodes have gaps.
 const PAGE: u32 = 64;
 
-/// Counts what a new ensemble keeps of a snapshot. It holds the sessions, the lists and about five bytes for each node.
+/// Counts what a new ensemble keeps of a snapshot. It holds the sessions, the identities that lists share, and about
+/// five bytes for each node.
 pub struct RestoredSize {
     frames: FrameReader,
     sums: Sums,
@@ -20,9 +24,7 @@ pub struct RestoredSize {
 
 impl Default for RestoredSize {
     fn default() -> Self {
-        let sums =
-            Sums { acls: AclTable::new(), prefixes: BTreeMap::new(), early: BTreeMap::new(), bytes: 0 };
-        Self { frames: FrameReader::new(), sums }
+        Self { frames: FrameReader::new(), sums: Sums::default() }
     }
 }
 
@@ -41,12 +43,19 @@ impl RestoredSize {
     pub fn finish(self) -> Result<u64, CorruptSnapshot> {
         let (facts, _) = self.frames.end()?;
         let head = FIXED_BYTES + facts.moves_bytes() as u64;
-        Ok(head + lists_bytes(facts.apply_level, &self.sums.acls) + self.sums.bytes)
+        Ok(head
+            + lists_bytes(facts.apply_level, self.sums.written_bytes, self.sums.record_bytes)
+            + self.sums.bytes)
     }
 }
 
+#[derive(Default)]
 struct Sums {
-    acls: AclTable,
+    /// The size of the lists with and without expansion. The lists themselves can need most of a member's memory.
+    written_bytes: u64,
+    record_bytes: u64,
+    /// The groups that were counted. This set is never iterated.
+    groups: HashSet<Arc<Group>, RandomState>,
     /// The length of each node's path with a final slash, or 0 if it is not known yet.
     prefixes: BTreeMap<u32, Box<[u32; PAGE as usize]>>,
     /// The numbers and name lengths of nodes that came before an ancestor, by their parent.
@@ -62,7 +71,11 @@ impl Sums {
 
 impl NodeSink for Sums {
     fn push_list(&mut self, _: u32, list: AccessList) -> Result<(), &'static str> {
-        self.acls.acquire(Arc::new(list));
+        self.written_bytes += list.written_bytes() as u64;
+        self.record_bytes += entries_bytes(&list);
+        if self.groups.insert(list.group().clone()) {
+            self.record_bytes += group_bytes(list.group());
+        }
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Finds writes that make the tree larger. A leader refuses them while the volumes are nearly full.
+//! Finds writes that make the tree larger. A leader refuses them while volumes or memory are nearly full.
 //!
 //! This is an estimate from the leader's current state. The refusal itself goes through the log, so
 //! it is the same on all members.
@@ -16,6 +16,11 @@ use crate::tree::record::NODE_BYTES;
 /// The most that one byte of an encoded proposal adds to [`State::snapshot_bytes`]. The shortest valid create has 19
 /// bytes and adds 145. Like [`Command::growth_bytes`], it does not include the identities that `auth` stands for.
 pub const GROWTH_PER_BYTE_MAX: u64 = 8;
+
+/// The most that [`State::memory_bytes`] grows for each byte of [`Command::growth_bytes`]: a new ACL with one short entry
+/// comes closest. Two steps can be larger: longer data can need the next size class, and the names of a node's children
+/// are copied when it reaches [`WIDE_FROM`](crate::WIDE_FROM).
+pub const MEMORY_PER_GROWTH_BYTE_MAX: u64 = 16;
 
 /// The longest suffix of a sequential node.
 const SUFFIX_BYTES: u64 = 11;
@@ -86,6 +91,15 @@ fn id_bytes(id: &Id) -> u64 {
 }
 
 impl State {
+    /// An estimate of the resident memory of this state, including the tables that a snapshot of it needs. It is kept up
+    /// to date, so this call is cheap.
+    ///
+    /// It includes the slots of deleted nodes, which a restored state does not have. It can therefore differ between
+    /// members, and no result of a command may depend on it.
+    pub fn memory_bytes(&self) -> u64 {
+        self.tree.memory_bytes() + self.sessions.memory_bytes()
+    }
+
     /// Whether `command` would make the tree larger than it is now. A client needs a session to delete data, so a new
     /// session counts only if sessions already need more than `sessions_bytes_max` in a snapshot.
     pub fn would_grow(&self, command: &Command, sessions_bytes_max: u64) -> bool {

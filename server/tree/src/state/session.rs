@@ -104,6 +104,17 @@ impl Sessions {
         self.list_bytes
     }
 
+    /// The approximate memory of the sessions, and of their copy in the check of a snapshot.
+    pub fn memory_bytes(&self) -> u64 {
+        /// 300 bytes with the leader's timer, the copy, and the session's record.
+        const SESSION_MEMORY_BYTES: u64 = 480;
+        /// The two copies of a list with a few identities, without their text.
+        const LIST_MEMORY_BYTES: u64 = 384;
+        SESSION_MEMORY_BYTES * self.len() as u64
+            + LIST_MEMORY_BYTES * self.lists.len() as u64
+            + 3 * self.list_bytes
+    }
+
     pub fn get(&self, id: SessionId) -> Option<&Session> {
         self.by_id.get(&id).map(Box::as_ref)
     }

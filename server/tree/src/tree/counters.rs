@@ -4,11 +4,24 @@
 
 use super::{Place, Tree};
 use crate::collections::arena::Slot;
+use crate::collections::slot_table::BYTES_PER_SLOT;
 use crate::entries::owner::Owner;
 use crate::tree::node_digest;
 use crate::tree::quota_text::QuotaText;
 
+/// The memory for a node with children or an owner in the sets of such nodes, and while a snapshot is checked or loaded.
+const EXTRA_TABLES_BYTES: u64 = 48;
+
 impl Tree {
+    /// The tree's part of [`State::memory_bytes`](crate::State::memory_bytes).
+    pub fn memory_bytes(&self) -> u64 {
+        let nodes = self.nodes.memory_bytes() + BYTES_PER_SLOT * u64::from(self.nodes.end());
+        let extras = self.extras.memory_bytes() + EXTRA_TABLES_BYTES * self.extras.len() as u64;
+        // The nodes of a map can be half empty.
+        let quotas = (2 * size_of::<(Slot, QuotaText)>() * self.quota_texts.len()) as u64;
+        nodes + self.content_bytes + extras + quotas + self.wide.memory_bytes() + self.acls.memory_bytes()
+    }
+
     /// Updates the number of nodes and bytes of data below all ancestors of this node. The
     /// arguments may be negative.
     pub(super) fn change_below(&mut self, slot: Slot, nodes: i32, bytes: i64) {
@@ -22,7 +35,8 @@ impl Tree {
     /// Adds a node to the counters and the digest. When undoing a change, pass the result of
     /// [`count_out`](Self::count_out) as `quota_text`, to avoid parsing a long text again.
     pub(super) fn count_in(&mut self, place: Place, quota_text: Option<Box<QuotaText>>) {
-        let node = self.node(place);
+        let node = &self.nodes[place.slot];
+        self.content_bytes += node.content_bytes();
         self.size_bytes += (place.path_len + node.data_len()) as u64;
         self.register(place.slot, quota_text);
         let content = self.content_digest(place);
@@ -48,7 +62,8 @@ impl Tree {
     }
 
     pub(super) fn count_out(&mut self, place: Place) -> Option<Box<QuotaText>> {
-        let node = self.node(place);
+        let node = &self.nodes[place.slot];
+        self.content_bytes -= node.content_bytes();
         self.size_bytes -= (place.path_len + node.data_len()) as u64;
         match self.owner_of(self.node(place)) {
             Owner::Nobody => {}

@@ -43,8 +43,9 @@ impl Tree {
         Ok(())
     }
 
-    fn add_totals(&mut self, Totals { mut parents, size_bytes, digest, special }: Totals) {
+    fn add_totals(&mut self, Totals { mut parents, size_bytes, content_bytes, digest, special }: Totals) {
         self.size_bytes += size_bytes;
+        self.content_bytes += content_bytes;
         self.digest = self.digest.wrapping_add(digest);
         for (slot, digest) in special {
             self.nodes[slot].keep_digest(digest);
@@ -61,7 +62,13 @@ impl Tree {
 
     /// Computes the sums over these nodes. Returns `None` if one cannot be reached from the root.
     fn count(&self, slots: impl Iterator<Item = Slot>) -> Option<Totals> {
-        let mut counted = Totals { parents: Parents::new(), size_bytes: 0, digest: 0, special: Vec::new() };
+        let mut counted = Totals {
+            parents: Parents::new(),
+            size_bytes: 0,
+            content_bytes: 0,
+            digest: 0,
+            special: Vec::new(),
+        };
         for slot in slots {
             let (node, mut place) = (&self.nodes[slot], Place::ROOT);
             if let Some(parent) = node.parent {
@@ -75,6 +82,7 @@ impl Tree {
                 counted.special.push((slot, content));
             }
             counted.size_bytes += (place.path_len + node.data_len()) as u64;
+            counted.content_bytes += node.content_bytes();
             counted.digest = counted.digest.wrapping_add(content).wrapping_add(self.stat_digest(place));
         }
         Some(counted)
@@ -86,6 +94,7 @@ struct Totals {
     parents: Parents,
     /// The total size of all paths and all data.
     size_bytes: u64,
+    content_bytes: u64,
     digest: u64,
     /// The nodes that are large, have an owner or describe a quota, with the digests of their contents.
     special: Vec<(Slot, u64)>,

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::acl::table::AclRef;
 use crate::codec::BufMutExt as _;
+use crate::collections::allocation::{allocated_bytes, shared_bytes};
 use crate::collections::arena::Slot;
 use crate::entries::age::{Age, Now};
 use crate::entries::owner::Owner;
@@ -206,6 +207,12 @@ impl Node {
     pub fn data_len(&self) -> usize {
         let len = self.stamps_at() - self.split();
         if len < LARGE { len } else { len - size_of::<StoredDigest>() }
+    }
+
+    /// The memory of the name, the data and the stamps.
+    pub fn content_bytes(&self) -> u64 {
+        let shared = if self.is_cloned_by_reference() { shared_bytes::<Box<[u8]>>() } else { 0 };
+        allocated_bytes(self.content.len()) + shared
     }
 
     pub fn stamps(&self) -> Stamps {

@@ -34,6 +34,7 @@ struct Chunk {
 pub(crate) struct WideNodes {
     by_parent: HashMap<Slot, Names, FixedState>,
     wide_from: u32,
+    memory_bytes: u64,
 }
 
 #[derive(Default)]
@@ -61,7 +62,11 @@ impl WideNodes {
     }
 
     fn from(wide_from: u32) -> Self {
-        Self { by_parent: HashMap::default(), wide_from }
+        Self { by_parent: HashMap::default(), wide_from, memory_bytes: 0 }
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
     /// The names of a node's children. Returns `None` if the node is not stored here.
@@ -78,10 +83,13 @@ impl WideNodes {
         I: Iterator<Item = (Slot, &'a str)>,
     {
         if let Some(names) = self.by_parent.get_mut(&parent) {
+            self.memory_bytes -= names.memory_bytes();
             all().take(1).for_each(|child| names.add(child));
+            self.memory_bytes += names.memory_bytes();
         } else if count >= self.wide_from {
             let mut names = Names::default();
             all().for_each(|child| names.add(child));
+            self.memory_bytes += names.memory_bytes();
             self.by_parent.insert(parent, names);
         }
     }
@@ -92,15 +100,25 @@ impl WideNodes {
     /// repeatedly, and copy all names each time.
     pub fn removed(&mut self, parent: Slot, child: (Slot, &str), count: u32) {
         let Some(names) = self.by_parent.get_mut(&parent) else { return };
+        self.memory_bytes -= names.memory_bytes();
         names.remove(child);
         let few = self.wide_from / 2;
         if count <= few && names.bytes <= few as usize * SHORT_MAX_BYTES {
             self.by_parent.remove(&parent);
+        } else {
+            self.memory_bytes += names.memory_bytes();
         }
     }
 }
 
 impl Names {
+    /// The approximate memory, with a quarter for unused capacity.
+    fn memory_bytes(&self) -> u64 {
+        /// An empty chunk and its place in the map.
+        const CHUNK_BYTES: usize = 96;
+        (CHUNK_BYTES * self.chunks.len() + (self.len + self.bytes) * 5 / 4) as u64
+    }
+
     fn add(&mut self, (slot, name): (Slot, &str)) {
         let chunk = self.chunks.entry(slot.index() / CHUNK_SLOTS).or_default();
         Arc::make_mut(chunk).add((slot, name));

@@ -1,8 +1,11 @@
-//! Tests that the estimate of a command's growth covers the change of the estimate of a snapshot.
+//! Tests that the estimate of a command's growth covers the change of the estimate of a snapshot, and that of the
+//! memory.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use zke_tree::{Command, OLDEST_APPLY_LEVEL, newest_apply_level};
+use zke_tree::{
+    Command, MEMORY_PER_GROWTH_BYTE_MAX, OLDEST_APPLY_LEVEL, State, WIDE_FROM, WriteOp, newest_apply_level,
+};
 use zke_wire::{Acl, Id, SessionId, perms};
 
 use crate::ensemble::Ensemble;
@@ -55,4 +58,45 @@ proptest! {
             prop_assert!(added <= exact, "{} bytes instead of {} for {:?}", added, exact, command);
         }
     }
+}
+
+fn restored(state: &mut State) -> State {
+    let (mut snapshot, mut bytes) = (state.snapshot_begin(), Vec::new());
+    while !state.snapshot_next(&mut snapshot, &mut bytes, 1 << 20) {}
+    State::restore([bytes]).unwrap()
+}
+
+#[test]
+fn the_memory_is_the_same_after_a_restore_and_deletes_free_all_but_the_slots() {
+    let (session, mut ensemble) = (SessionId(1), Ensemble::new());
+    ensemble.apply(Command::CreateSession { session, password: [1; 16], timeout_ms: 4_000 });
+    let empty = ensemble.state.memory_bytes();
+    let write_all = |ensemble: &mut Ensemble, op: &dyn Fn(String, u32) -> WriteOp| {
+        let (before, mut growth_bytes) = (ensemble.state.memory_bytes(), 0);
+        for number in 0..WIDE_FROM {
+            let op = op(format!("/{number}"), number);
+            let command = Command::Client { session, attach_epoch: 0, identities: Vec::new(), op };
+            growth_bytes += command.growth_bytes(Some(&ensemble.state));
+            ensemble.apply(command).result.unwrap();
+        }
+        assert!(ensemble.state.memory_bytes() <= before + MEMORY_PER_GROWTH_BYTE_MAX * growth_bytes);
+        (ensemble.state.memory_bytes() - empty) / u64::from(WIDE_FROM)
+    };
+    let create =
+        |path, _| WriteOp::Create { path, data: None, acl: vec![Acl::open()], flags: 0, with_stat: false };
+    let set_data = |path, _| WriteOp::SetData { path, data: Some(vec![0; 200].into()), version: -1 };
+    let set_acl = |path, number: u32| {
+        let acl = vec![Acl { perms: perms::ALL, id: Id::new("ip", format!("::{number}")) }];
+        WriteOp::SetAcl { path, acl, version: -1 }
+    };
+    let each = [
+        write_all(&mut ensemble, &create),
+        write_all(&mut ensemble, &set_data),
+        write_all(&mut ensemble, &set_acl),
+    ];
+    assert!(matches!(each, [64..96, 264..320, 640..768]), "{each:?} bytes for each node");
+    assert_eq!(restored(&mut ensemble.state).memory_bytes(), ensemble.state.memory_bytes());
+    // The slots of the node, of its additional fields, and of its list.
+    assert_eq!(write_all(&mut ensemble, &|path, _| WriteOp::Delete { path, version: -1 }), 56 + 60 + 40);
+    assert_eq!(restored(&mut ensemble.state).memory_bytes(), empty);
 }
