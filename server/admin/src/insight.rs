@@ -53,6 +53,9 @@ pub struct Summary {
     pub following: bool,
     /// The reason why the member does not serve, or another problem.
     pub problem: Option<String>,
+    /// A problem that is near, but does not affect clients yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     pub client_address: Option<String>,
     pub uptime_ms: Option<u64>,
     /// A number that rises with each start of the process.

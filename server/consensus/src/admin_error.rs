@@ -23,7 +23,9 @@ pub enum AdminError {
          enlarge it by more than the difference (on Kubernetes, raise spec.storage.size)"
     )]
     VolumeTooSmall { volume_mib: u64, needed_mib: u64 },
-    #[error("the tree is too large for the volumes: enlarge them or delete znodes, and try again")]
+    #[error(
+        "the tree is too large for the volumes or the memory: enlarge them or delete znodes, and try again"
+    )]
     TreeFull,
     #[error("the requested operation failed")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),

@@ -198,7 +198,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.space.shares().sessions_bytes_max / 16
     }
 
-    /// Whether the tree is too large for this member's volume.
+    /// Whether the tree is too large for this member's volume or memory.
     pub fn is_low_on_space(&self) -> bool {
         self.parts.space.is_low()
     }

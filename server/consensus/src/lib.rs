@@ -57,6 +57,8 @@ pub use options::{Configured, Options};
 pub use proposals::proposer::Busy;
 pub use replica::Observer;
 pub use runtime::latest::Latest;
+pub use space::memory_budget::{MeasureMemory, Memory};
+pub use space::usage::{Medium, Shortage};
 pub use space::volume_budget::volume_bytes_min;
 pub use transport::peer::Refusal;
 pub use types::PeerNode;

@@ -6,7 +6,7 @@
 
 pub(crate) mod age_clock;
 pub(crate) mod agreement;
-mod summary;
+pub(crate) mod summary;
 
 use std::cell::OnceCell;
 use std::io;

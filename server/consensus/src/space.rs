@@ -1,19 +1,22 @@
-//! The free space on this member's volumes, and the reaction of the ensemble if there is little.
+//! The free space on this member's volumes and in its memory, and the reaction of the ensemble if there is little.
 //!
 //! A member reports to its leader when the tree is too large for its share of the volume ([`Shares`]), because
-//! the tree has grown or because other files fill the volume. If the leader itself or a majority is short of
+//! the tree has grown or because other files fill the volume. It reports the same when the tree is too large for its
+//! share of the memory. If the leader itself or a majority is short of
 //! space, the leader refuses writes that would grow the tree. Each of them gets an error in its place in the
 //! order. Deletes, ends of sessions and all other commands are still accepted.
 //!
-//! The folder divides a volume between the kinds of files, and tracks the room in the log.
+//! The folder divides a volume between the kinds of files, divides the memory, and tracks the room in the log.
 
 pub(crate) mod log_room;
+pub(crate) mod memory_budget;
 pub(crate) mod snapshot_due;
+pub(crate) mod usage;
 pub(crate) mod volume_budget;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -21,18 +24,44 @@ use zke_storage::StorageError;
 use zke_tree::{Command, MemberId, Proposal};
 use zke_wire::ErrorCode;
 
+use self::memory_budget::Memory;
+use self::usage::{Medium, Shortage, Usage};
 use self::volume_budget::Shares;
+use crate::replica::summary::TreeSize;
 use crate::transport::link_frame::ToLeader;
 
 /// The error for writes that are refused for lack of space. ZooKeeper has no code for this, and this one is the
 /// closest.
 pub(crate) const REFUSED: ErrorCode = ErrorCode::QuotaExceeded;
 
-/// The state of the volumes of this member.
+/// The limits that one check has found.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub shares: Shares,
+    /// The memory up to which the tree may grow. `None` without a memory limit.
+    pub memory_bytes_max: Option<u64>,
+}
+
+impl Limits {
+    pub(crate) fn of(mut shares: Shares, memory: Option<Memory>, tree: TreeSize) -> Limits {
+        shares.sessions_bytes_max =
+            shares.sessions_bytes_max.min(memory.map_or(u64::MAX, Memory::sessions_bytes_max));
+        Limits { shares, memory_bytes_max: memory.map(|memory| memory.tree_bytes_max(tree.memory_bytes)) }
+    }
+
+    /// The usage of the medium that `tree` will fill first.
+    pub(crate) fn usage(self, tree: TreeSize) -> Usage {
+        let bytes_max = self.shares.snapshot_bytes_max;
+        let volume = Usage { medium: Medium::Volume, bytes: tree.snapshot_bytes, bytes_max };
+        let memory = |bytes_max| Usage { medium: Medium::Memory, bytes: tree.memory_bytes, bytes_max };
+        self.memory_bytes_max.map_or(volume, |bytes_max| volume.or_fuller(memory(bytes_max)))
+    }
+}
+
+/// The state of the volumes and the memory of this member, as of the last check.
 pub(crate) struct Space {
-    low: AtomicBool,
-    /// The size limits for the log and the snapshots, as of the last check.
-    shares: Mutex<Shares>,
+    shortage: Mutex<Option<Shortage>>,
+    limits: Mutex<Limits>,
     /// Notifies the link to the leader of a change.
     changed: Notify,
     /// The number of writes that were refused while this member led.
@@ -40,10 +69,10 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    pub(crate) fn new(shares: Shares) -> Space {
+    pub(crate) fn new(limits: Limits) -> Space {
         Space {
-            low: AtomicBool::new(false),
-            shares: Mutex::new(shares),
+            shortage: Mutex::new(None),
+            limits: Mutex::new(limits),
             changed: Notify::new(),
             refused: AtomicU64::new(0),
         }
@@ -54,15 +83,23 @@ impl Space {
     }
 
     pub(crate) fn report(&self) -> ToLeader {
-        ToLeader::Space { low: self.low.load(Relaxed) }
+        ToLeader::Space { low: self.is_low() }
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        *self.limits.lock()
     }
 
     pub(crate) fn shares(&self) -> Shares {
-        *self.shares.lock()
+        self.limits().shares
+    }
+
+    pub(crate) fn shortage(&self) -> Option<Shortage> {
+        *self.shortage.lock()
     }
 
     pub(crate) fn is_low(&self) -> bool {
-        self.low.load(Relaxed)
+        self.shortage().is_some_and(|shortage| shortage.is_full)
     }
 
     pub(crate) fn count_refused(&self, refused: usize) {
@@ -74,27 +111,17 @@ impl Space {
         self.refused.load(Relaxed)
     }
 
-    /// Records the result of a check. Returns true if this changes whether the tree is too large.
-    pub(crate) fn note(&self, shares: Shares, snapshot_bytes: u64) -> bool {
-        *self.shares.lock() = shares;
-        self.set_low(is_low(shares, snapshot_bytes, self.is_low()))
-    }
-
-    /// Returns whether the value has changed.
-    fn set_low(&self, low: bool) -> bool {
-        let before = self.low.swap(low, Relaxed);
-        if before != low {
+    /// Records the result of a check. Returns true if this changes the shortage.
+    pub(crate) fn note(&self, limits: Limits, tree: TreeSize) -> bool {
+        let (before, was_low) = (self.shortage(), self.is_low());
+        let shortage = limits.usage(tree).shortage(before);
+        *self.limits.lock() = limits;
+        *self.shortage.lock() = shortage;
+        if self.is_low() != was_low {
             self.changed.notify_one();
         }
-        before != low
+        shortage != before
     }
-}
-
-/// Whether a tree with a snapshot of `bytes` is too large for `shares`. After it was too large, it must be
-/// slightly smaller than the limit, so that the answer does not change all the time.
-fn is_low(shares: Shares, bytes: u64, was_low: bool) -> bool {
-    let limit = shares.snapshot_bytes_max;
-    bytes > if was_low { limit - limit / 16 } else { limit }
 }
 
 /// Whether a leader refuses writes that grow the tree, if the members in `low` are short of space.
@@ -174,17 +201,6 @@ mod tests {
         let mut proposal = of(vec![delete.clone(), client(container), delete.clone()]);
         assert_eq!(refuse(&mut proposal, &[false, true, false]), 1);
         assert_eq!(proposal, of(vec![delete.clone(), Command::Refused { code: REFUSED }, delete]));
-    }
-
-    #[test]
-    fn an_oversized_tree_counts_as_too_large_until_it_is_a_margin_below_its_limit() {
-        let shares = Shares { snapshot_bytes_max: 1600, ..Shares::of(0, 1, 1) };
-        for (bytes, was_low, low) in
-            [(1600, false, false), (1601, false, true), (1501, true, true), (1500, true, false)]
-        {
-            assert_eq!(is_low(shares, bytes, was_low), low, "{bytes}");
-        }
-        assert!(is_low(Shares { snapshot_bytes_max: 0, ..shares }, 1, false), "others filled the volume");
     }
 
     /// Returns the state after 200 sessions have each applied the result of `command`.

@@ -321,7 +321,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     (
         "memoryLimitInKb",
         Differs(
-            "only zkd has this key: the memory from which a server derives its limits for clients, by default the \
+            "only zkd has this key: the memory by which a server limits its tree and its clients, by default the \
              limit of its container; 0 means no limit",
         ),
     ),

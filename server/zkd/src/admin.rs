@@ -26,7 +26,7 @@ use zke_admin::roles::Method;
 use zke_admin::v1::admin_server::{Admin, AdminServer};
 use zke_admin::v1::{self as api};
 use zke_consensus::transport::grpc::Credentials;
-use zke_consensus::{AdminError, MemberHandle, MemberStatus, NotServing, PeerNode, Role, Serving};
+use zke_consensus::{AdminError, Medium, MemberHandle, MemberStatus, NotServing, PeerNode, Role, Serving};
 use zke_net::causes::chain;
 use zke_net::incoming::{IdentityLimit, tls_incoming};
 use zke_net::tls::PeerInfo;
@@ -177,6 +177,10 @@ impl Service {
             pod: node.name.clone(),
             peer_address: node.address.clone(),
         };
+        let short_of = status.shortage.map_or(api::Medium::Unspecified, |shortage| match shortage.medium {
+            Medium::Volume => api::Medium::Volume,
+            Medium::Memory => api::Medium::Memory,
+        });
         let (certificate_issue, trusted_cas_sha256) = self.certificates();
         let voter_set =
             |set: &Vec<MemberId>| api::VoterSet { member_ids: set.iter().map(|id| id.0).collect() };
@@ -202,6 +206,7 @@ impl Service {
             not_ready_reason,
             stalled_reason: status.stalled.map(|reason| reason.to_string()).unwrap_or_default(),
             low_on_space: status.low_on_space,
+            short_of: short_of.into(),
             follow: follow.and_then(|follow| serde_json::to_string(&follow).ok()).unwrap_or_default(),
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),

@@ -377,6 +377,7 @@ fn setup(
         drivers: Drivers::Threads,
         transport: Arc::new(SharedTransport(GrpcTransport::new(security))),
         clock: Arc::new(SystemClock),
+        memory: crate::process::memory::measurement(config.client_options.limits, Arc::clone(&hub.accounts)),
         observer: hub,
     }
 }

@@ -11,6 +11,7 @@ mod keeper;
 mod library;
 mod local_sessions;
 mod manual;
+mod memory;
 mod process;
 mod read_only;
 mod reconfig;

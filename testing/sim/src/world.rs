@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
-use zke_consensus::{AsyncRuntime, Configured, MemberHandle, Options, PeerNode, Role, Serving};
+use zke_consensus::{AsyncRuntime, Configured, MemberHandle, Memory, Options, PeerNode, Role, Serving};
 use zke_front::clients::Clients;
 use zke_front::options::Options as FrontOptions;
 use zke_storage::SimDisk;
@@ -68,6 +68,8 @@ struct Machine {
     newest_apply_level: u32,
     /// The offset by which the wall clock is ahead of the correct time.
     wall_ahead_ms: Arc<AtomicI64>,
+    /// What a process on this machine measures. `None` without a memory limit.
+    memory: Arc<Mutex<Option<Memory>>>,
 }
 
 /// One process of a member on its machine.

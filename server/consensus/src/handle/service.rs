@@ -122,7 +122,7 @@ impl Service {
     ) -> Result<(FrameStream, impl Future<Output = ()> + Send + use<>), Status> {
         let name = self.certified_name(caller)?;
         let hello = Hello::decode(hello?).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (near, far) = FrameStream::pair();
+        let (near, far) = FrameStream::pair_for(hello.kind);
         let serving = self.member.accept(hello, name.as_deref(), near);
         Ok((far, serving.map_err(|refusal| to_status(&refusal))?))
     }

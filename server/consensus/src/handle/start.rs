@@ -32,7 +32,8 @@ use crate::snapshots::pace::SnapshotPace;
 use crate::snapshots::repair::SnapshotRepair;
 use crate::snapshots::{self, Snapshots};
 use crate::space::log_room::LogRoom;
-use crate::space::{Space, volume_budget};
+use crate::space::memory_budget::{MeasureMemory, Memory};
+use crate::space::{Limits, Space, volume_budget};
 use crate::transport::addresses::Addresses;
 use crate::transport::peer::Transport;
 use crate::types::{RaftLogId, codec, log_id};
@@ -66,6 +67,7 @@ pub struct Setup<D: Disk> {
     pub transport: Arc<dyn Transport>,
     pub clock: Arc<dyn Clock>,
     pub observer: Arc<dyn Observer>,
+    pub memory: MeasureMemory,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -135,7 +137,10 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let addresses = Arc::new(Addresses::<R>::new(setup.transport, &options.configured));
     let followers = Arc::new(Mutex::new(Followers::new(options.near_round_trip())));
     let config = Arc::new(options.raft_config().map_err(|error| StartError::Raft(Box::new(error)))?);
-    let log_options = LogOptions { must_exist, segment_bytes, ..LogOptions::new(origin.member) };
+    let (memory, tree) = ((setup.memory)(), replica.summary().size());
+    let buffer_bytes = memory.map_or(usize::MAX, Memory::buffer_bytes);
+    let mut log_options = LogOptions { must_exist, segment_bytes, ..LogOptions::new(origin.member) };
+    log_options.tail_cache_bytes = log_options.tail_cache_bytes.min(buffer_bytes);
     let (log, recovered) = Log::open(log_disk.clone(), log_options)?;
     #[cfg(feature = "fault")]
     let log = crate::fault::opened(log)?;
@@ -152,8 +157,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let snapshot_after_bytes_max = options.snapshot_log_bytes.unwrap_or(u64::MAX);
     let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
     let volume_watch = VolumeWatch {
-        space: Arc::new(Space::new(volumes.shares()?)),
+        space: Arc::new(Space::new(Limits::of(volumes.shares()?, memory, tree))),
         measure: volume_watch::measure_with(volumes, log.reserve()),
+        memory: setup.memory,
         worker: space_worker,
         log_room: Arc::new(LogRoom::new(log.reader(), log.reserve())),
         flushes: flushes.clone(),
@@ -163,8 +169,14 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         snapshots.paced(options.cpu_limit_cores.map(|cores| SnapshotPace::new(cores, log_room.clone()))),
     );
     let repair = SnapshotRepair::new(snapshots.clone(), replica.clone());
-    let network =
-        Network::new(member.clone(), addresses.clone(), followers.clone(), log_room.clone(), repair);
+    let network = Network::new(
+        member.clone(),
+        addresses.clone(),
+        followers.clone(),
+        log_room.clone(),
+        repair,
+        buffer_bytes,
+    );
     let state_machine =
         StateMachine::new(replica.clone(), snapshots.clone(), apply, sole_member.clone(), log_room);
     let reader = log.reader();
@@ -322,6 +334,7 @@ mod tests {
             transport: Arc::new(NoNetwork),
             clock: Arc::new(SystemClock),
             observer: Arc::new(NoopObserver),
+            memory: Arc::new(|| None),
         }
     }
 

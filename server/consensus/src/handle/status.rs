@@ -11,6 +11,7 @@ use zke_wire::Zxid;
 use crate::handle::{MemberHandle, Parts};
 use crate::leadership::monitors::stall::Stalled;
 use crate::link::serving::Serving;
+use crate::space::usage::{Medium, Shortage};
 use crate::types::PeerNode;
 use crate::types::codec::term_of;
 
@@ -50,12 +51,19 @@ pub struct MemberStatus {
     pub newest_apply_level: u32,
     /// The reason if a write takes longer than three seconds.
     pub stalled: Option<Stalled>,
-    /// Whether the volumes of this member are short of space.
+    /// Whether the tree is too large for the volumes or the memory of this member.
     pub low_on_space: bool,
+    /// The reason for `low_on_space`, or the warning before it.
+    pub shortage: Option<Shortage>,
     /// The approximate size of a snapshot of the state.
     pub snapshot_bytes: u64,
-    /// The snapshot size at which the member is short of space.
+    /// The snapshot size at which the member is short of space. For memory, it assumes more nodes of the same kinds.
     pub snapshot_bytes_max: u64,
+    /// The medium that sets `snapshot_bytes_max`.
+    pub limited_by: Medium,
+    /// The estimated memory of the state, and its limit if the process has one.
+    pub memory_bytes: u64,
+    pub memory_bytes_max: Option<u64>,
     /// The number of writes that this member refused because of missing space while it led.
     pub growth_refused: u64,
     /// The number of comparisons in which members had different states while this member led.
@@ -85,10 +93,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             ServerState::Learner | ServerState::Shutdown => Role::Learner,
         };
         let index = |log_id: Option<u64>| LogIndex(log_id.unwrap_or(0));
-        let (lets_clients_in, last_zxid, control_epoch, apply_level, snapshot_bytes) = {
+        let (lets_clients_in, last_zxid, control_epoch, apply_level, tree) = {
             let known = core.replica.summary();
-            (known.serving, known.last_zxid, known.control_epoch, known.apply_level, known.snapshot_bytes)
+            (known.serving, known.last_zxid, known.control_epoch, known.apply_level, known.size())
         };
+        let (limits, shortage) = (space.limits(), space.shortage());
+        let usage = limits.usage(tree);
         MemberStatus {
             identity: core.member.identity(),
             name: core.member.name().to_owned(),
@@ -116,9 +126,13 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             apply_level,
             newest_apply_level: core.options.newest_apply_level,
             stalled: stalls.stalled(),
-            low_on_space: space.is_low(),
-            snapshot_bytes,
-            snapshot_bytes_max: space.shares().snapshot_bytes_max,
+            low_on_space: shortage.is_some_and(|shortage| shortage.is_full),
+            shortage,
+            snapshot_bytes: tree.snapshot_bytes,
+            snapshot_bytes_max: usage.scaled_max(tree.snapshot_bytes),
+            limited_by: usage.medium,
+            memory_bytes: tree.memory_bytes,
+            memory_bytes_max: limits.memory_bytes_max,
             growth_refused: space.refused(),
             disagreements: leadership.disagreements(),
         }

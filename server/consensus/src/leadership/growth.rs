@@ -2,17 +2,22 @@
 //!
 //! That growth is an upper bound, so it never causes a refusal. A batch that does not fit beside the others waits until
 //! they are applied. The count is valid for one term: a term begins after all earlier entries are applied.
+//!
+//! Growth is counted in bytes of a snapshot, and the free memory is converted at the worst rate. That is too coarse to
+//! refuse a write, so the tree can exceed its share of the memory by one batch.
 
 use std::pin::pin;
 
 use bytes::Bytes;
 use openraft::AsyncRuntime;
 use tokio::sync::{Notify, Semaphore};
-use zke_tree::{Command, CorruptProposal, GROWTH_PER_BYTE_MAX, MemberId, Proposal, State};
+use zke_tree::{
+    Command, CorruptProposal, GROWTH_PER_BYTE_MAX, MEMORY_PER_GROWTH_BYTE_MAX, MemberId, Proposal, State,
+};
 
 use super::Leadership;
-use crate::space;
 use crate::space::volume_budget::excess_bytes_max;
+use crate::space::{self, Limits};
 
 /// A batch as it is written into the log.
 pub(super) struct Measured {
@@ -79,9 +84,13 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Finds out how much a batch can grow the tree, and replaces the writes for which there is no room by refusals.
     /// Far from the limit, it neither decodes the batch nor waits for the state.
     async fn measure(&self, term: u64, encoded: Bytes) -> Result<Measured, CorruptProposal> {
-        let shares = self.space.shares();
+        let Limits { shares, memory_bytes_max } = self.space.limits();
         let (limit, is_short) = (shares.snapshot_bytes_max, self.is_short_of_space());
-        let free_bytes = limit.saturating_sub(self.core.replica.summary().snapshot_bytes);
+        let fits_memory_bytes = |used| {
+            memory_bytes_max.map_or(u64::MAX, |max| max.saturating_sub(used) / MEMORY_PER_GROWTH_BYTE_MAX)
+        };
+        let tree = self.core.replica.summary().size();
+        let free_bytes = limit.saturating_sub(tree.snapshot_bytes).min(fits_memory_bytes(tree.memory_bytes));
         let rough = |growth_bytes: u64| {
             // The other half of the room remains for batches that are measured exactly.
             let is_far = self.in_term(term, |state| state.growth_bytes + growth_bytes <= free_bytes / 2);
@@ -102,8 +111,11 @@ impl<R: AsyncRuntime> Leadership<R> {
             return Ok(measured);
         }
         let exact = |state: &State| {
+            let memory_bytes = state.memory_bytes();
             // On a full tree no batch waits, because all growth is refused.
-            let is_full = is_short || state.snapshot_bytes() > limit;
+            let is_full = is_short
+                || state.snapshot_bytes() > limit
+                || memory_bytes_max.is_some_and(|max| memory_bytes > max);
             let room_bytes =
                 if is_full { u64::MAX } else { limit + excess_bytes_max(limit) - state.snapshot_bytes() };
             let mut growth_bytes: u64 = 0;
@@ -117,7 +129,9 @@ impl<R: AsyncRuntime> Leadership<R> {
                 is_refused
             };
             let refusals: Vec<bool> = proposal.commands.iter().map(is_refused).collect();
-            (refusals, growth_bytes, room_bytes)
+            let shared_bytes =
+                if is_full { room_bytes } else { room_bytes.min(fits_memory_bytes(memory_bytes)) };
+            (refusals, growth_bytes, shared_bytes)
         };
         let (refusals, growth_bytes, room_bytes) = self.core.replica.peek::<R, _>(exact).await;
         let refused = space::refuse(&mut proposal, &refusals);

@@ -67,7 +67,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         match reason {
             Reason::Requested(_) => return,
             Reason::LowOnSpace => {
-                tracing::info!(%to, "handing leadership to a member that has room on its volume")
+                tracing::info!(%to, "handing leadership to a member that has room for the tree")
             }
             Reason::Distant => tracing::warn!(
                 %to,

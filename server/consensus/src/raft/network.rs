@@ -51,6 +51,7 @@ pub struct Network<R: AsyncRuntime> {
     followers: SharedFollowers<R>,
     log_room: Arc<LogRoom>,
     repair: Arc<SnapshotRepair<R>>,
+    window_bytes: usize,
 }
 
 impl<R: AsyncRuntime> Network<R> {
@@ -60,6 +61,7 @@ impl<R: AsyncRuntime> Network<R> {
         followers: SharedFollowers<R>,
         log_room: Arc<LogRoom>,
         repair: SnapshotRepair<R>,
+        window_bytes: usize,
     ) -> Network<R> {
         Network {
             member,
@@ -68,6 +70,7 @@ impl<R: AsyncRuntime> Network<R> {
             followers,
             log_room,
             repair: Arc::new(repair),
+            window_bytes,
         }
     }
 }
@@ -85,6 +88,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             followers: self.followers.clone(),
             log_room: self.log_room.clone(),
             repair: self.repair.clone(),
+            window_bytes: self.window_bytes,
             target: MemberId(target),
             node: node.clone(),
             purpose: Purpose::Other,
@@ -113,6 +117,8 @@ pub struct PeerClient<R: AsyncRuntime> {
     followers: SharedFollowers<R>,
     log_room: Arc<LogRoom>,
     repair: Arc<SnapshotRepair<R>>,
+    /// The size of the unanswered append requests at which the next one waits. They are in the memory of either member.
+    window_bytes: usize,
     target: MemberId,
     /// The name and address of the member when this client was created.
     node: PeerNode,

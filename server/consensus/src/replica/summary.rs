@@ -23,10 +23,18 @@ pub(crate) struct StateSummary {
     pub ttl_nodes: usize,
     /// An upper bound of the size of a snapshot.
     pub snapshot_bytes: u64,
+    memory_bytes: u64,
     pub follow: Option<Arc<Follow>>,
     pub may_begin_to_follow: bool,
     retired: BTreeSet<MemberId>,
     marks: BTreeMap<Origin, u64>,
+}
+
+/// The size of the state in a snapshot and in memory.
+#[derive(Clone, Copy)]
+pub(crate) struct TreeSize {
+    pub snapshot_bytes: u64,
+    pub memory_bytes: u64,
 }
 
 impl StateSummary {
@@ -40,6 +48,7 @@ impl StateSummary {
             age: state.now().age,
             ttl_nodes: state.ttl_nodes(),
             snapshot_bytes: state.snapshot_bytes(),
+            memory_bytes: state.memory_bytes(),
             follow: state.follow().cloned(),
             may_begin_to_follow: state.may_begin_to_follow(),
             retired: state.retired().clone(),
@@ -63,8 +72,13 @@ impl StateSummary {
         self.age = state.now().age;
         self.ttl_nodes = state.ttl_nodes();
         self.snapshot_bytes = state.snapshot_bytes();
+        self.memory_bytes = state.memory_bytes();
         (self.follow, self.may_begin_to_follow) = (state.follow().cloned(), state.may_begin_to_follow());
         self.marks.insert(proposal.origin, state.mark(proposal.origin));
+    }
+
+    pub fn size(&self) -> TreeSize {
+        TreeSize { snapshot_bytes: self.snapshot_bytes, memory_bytes: self.memory_bytes }
     }
 
     pub fn is_following(&self) -> bool {

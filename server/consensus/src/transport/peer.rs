@@ -20,6 +20,9 @@ use crate::types::codec::{DecodeError, Decoder, put_blob, put_ensemble};
 /// replication requests are cut by size. A blocked stream therefore holds at most 64 MiB, and then the sender
 /// waits.
 const FRAMES_QUEUED_MAX: usize = 64;
+/// The same for the pieces of a snapshot. Their queues are usually full, beside a tree that may have filled the memory,
+/// and the window of HTTP/2 already keeps the network busy.
+const PIECES_QUEUED_MAX: usize = 4;
 
 /// The version of the frames after a hello of this kind. A member refuses only streams with an unknown version. Members
 /// of two releases can therefore vote and replicate even if another kind of stream has changed. Only that kind is
@@ -136,8 +139,21 @@ pub struct FrameStream {
 impl FrameStream {
     /// Creates both ends of a stream within this process.
     pub fn pair() -> (FrameStream, FrameStream) {
-        let (here_out, there_in) = mpsc::channel(FRAMES_QUEUED_MAX);
-        let (there_out, here_in) = mpsc::channel(FRAMES_QUEUED_MAX);
+        FrameStream::with_queues(FRAMES_QUEUED_MAX)
+    }
+
+    /// Like [`pair`](Self::pair), with queues that suit this kind of stream.
+    pub(crate) fn pair_for(kind: StreamKind) -> (FrameStream, FrameStream) {
+        FrameStream::with_queues(if kind == StreamKind::Snapshot {
+            PIECES_QUEUED_MAX
+        } else {
+            FRAMES_QUEUED_MAX
+        })
+    }
+
+    fn with_queues(frames: usize) -> (FrameStream, FrameStream) {
+        let (here_out, there_in) = mpsc::channel(frames);
+        let (there_out, here_in) = mpsc::channel(frames);
         (
             FrameStream { outgoing: here_out, incoming: here_in },
             FrameStream { outgoing: there_out, incoming: there_in },

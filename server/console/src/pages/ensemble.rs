@@ -90,7 +90,7 @@ fn row(member: &Member) -> Markup {
             td { (member.role.name()) }
             td {
                 span.badge.(class) { (state) }
-                @if report.is_some_and(|known| known.low_on_space) { " " span.badge.warn { "disk nearly full" } }
+                @if report.is_some_and(|known| known.low_on_space) { " " span.badge.warn { "disk or memory full" } }
             }
             td.number { (member.health.lag()) }
             td.number.mono { @if let Some(known) = report { (known.last_zxid) } @else { "–" } }

@@ -25,7 +25,7 @@ type Key = (IpAddr, Option<Id>);
 
 /// The pools of this process, and the accounts that share them.
 pub struct Accounts {
-    limits: Limits,
+    limits: Mutex<Limits>,
     memory_use: MemoryUse,
     pools: [Arc<Pool>; Resource::ALL.len()],
     open: Mutex<HashMap<Key, Weak<Account>>>,
@@ -34,7 +34,17 @@ pub struct Accounts {
 impl Accounts {
     pub fn new(limits: Limits, memory_use: MemoryUse) -> Self {
         let pools = Resource::ALL.map(|resource| Arc::new(Pool::new(limits.size(resource))));
-        Self { limits, memory_use, pools, open: Mutex::default() }
+        Self { limits: Mutex::new(limits), memory_use, pools, open: Mutex::default() }
+    }
+
+    /// The memory limit of the process.
+    pub fn memory_bytes(&self) -> Option<usize> {
+        self.limits.lock().memory_bytes
+    }
+
+    /// Records a new memory limit, near which watches are refused. The pools keep their sizes.
+    pub fn set_memory_bytes(&self, bytes: Option<usize>) {
+        self.limits.lock().memory_bytes = bytes;
     }
 
     pub fn pool(&self, resource: Resource) -> &Arc<Pool> {
@@ -114,9 +124,9 @@ impl Drop for Account {
 impl WatchBudget for Account {
     fn has_room(&self, held: usize) -> bool {
         let share = self.share(Resource::Watches);
-        let refused_at = self.all.limits.watches_refused_at_bytes();
+        let refused_at = || self.all.limits.lock().watches_refused_at_bytes();
         held < share.pool().size().allowance
-            || share.has_room(held) && refused_at.is_none_or(|bytes| (self.all.memory_use)() < bytes)
+            || share.has_room(held) && refused_at().is_none_or(|bytes| (self.all.memory_use)() < bytes)
     }
 
     fn change(&self, before: usize, after: usize) {
@@ -151,5 +161,16 @@ mod tests {
             [1 << 10, 100 << 20].map(|held| account.has_room(held))
         };
         assert_eq!((has_room(|| 89), has_room(|| 90)), ([true, true], [true, false]));
+    }
+
+    #[test]
+    fn watches_follow_a_changed_memory_limit() {
+        let accounts = Arc::new(Accounts::new(Limits::default(), || 95));
+        let account = accounts.open([10, 0, 0, 1].into(), None);
+        let has_room = [Some(100), Some(200), None].map(|bytes| {
+            accounts.set_memory_bytes(bytes);
+            account.has_room(100 << 20)
+        });
+        assert_eq!(has_room, [false, true, true]);
     }
 }

@@ -56,10 +56,13 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
     let member = &daemon.clients.member;
     let (view, peers) = tokio::join!(view::server(daemon), daemon.insight.peers.get(peers(member)));
     let status = member.status();
+    let shortage =
+        |is_full| Some(status.shortage.filter(|shortage| shortage.is_full == is_full)?.to_string());
+    let warning = shortage(false);
     let problem = match (status.serving, status.stalled) {
         (Serving::No(reason), _) if !status.serving.is_ready() => Some(reason.to_string()),
         (_, Some(stalled)) => Some(stalled.to_string()),
-        _ => status.low_on_space.then(|| "its volume is short of space".to_owned()),
+        _ => shortage(true),
     };
     let (close_ticket, closed_on_request) = *daemon.insight.closing.lock();
     let listen = daemon.client_address.borrow().clone().or(daemon.config.security.secure_clients.clone());
@@ -71,6 +74,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
         role: view.mode.name().to_owned(),
         serving: status.serving == Serving::Yes,
         problem,
+        warning,
         client_address: listen.map(|listen| match listen.host {
             Some(_) => listen.to_string(),
             None => format!("localhost:{}", listen.port),

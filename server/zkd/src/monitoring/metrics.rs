@@ -113,7 +113,7 @@ impl Families {
             ),
             (
                 "zkd_low_on_space",
-                "Whether a volume of this member is short of space",
+                "Whether the tree is too large for the volume or the memory of this member",
                 status.low_on_space.into(),
             ),
         ];

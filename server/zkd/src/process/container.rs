@@ -3,18 +3,23 @@
 use std::fs;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use procfs::ProcessCGroup;
 use procfs::process::{MountInfo, Process};
 
+/// The present limit, which is huge if there is none. `None` if it cannot be read.
 pub fn memory_limit_bytes() -> Option<usize> {
-    let limits = settings("memory", &["memory.max", "memory.limit_in_bytes"]);
+    /// The limit is read twice a second, and a host can have thousands of mounts.
+    static FOLDERS: LazyLock<Vec<PathBuf>> = LazyLock::new(|| own_folders("memory"));
+    let limits = settings(&FOLDERS, &["memory.max", "memory.limit_in_bytes"]);
     // Version 2 reports a missing limit as `max`.
-    limits.iter().filter_map(|text| text.trim().parse().ok()).min()
+    let bytes = |text: &str| if text == "max" { Some(usize::MAX) } else { text.parse().ok() };
+    limits.iter().filter_map(|text| bytes(text.trim())).min()
 }
 
 pub fn cpu_limit_cores() -> Option<f64> {
-    let limits = settings("cpu", &["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"]);
+    let limits = settings(&own_folders("cpu"), &["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"]);
     limits.iter().filter_map(|text| cores(text)).min_by(f64::total_cmp)
 }
 
@@ -24,14 +29,21 @@ fn cores(text: &str) -> Option<f64> {
     Some(f64::from(numbers.next()??.get()) / f64::from(numbers.next()??.get()))
 }
 
-/// Returns the joined text of those `files` that exist, for the cgroup of this process and for each of its parents.
-fn settings(controller: &str, files: &[&str]) -> Vec<String> {
+/// Returns the joined text of those `files` that exist, for each folder.
+fn settings(folders: &[PathBuf], files: &[&str]) -> Vec<String> {
+    folders
+        .iter()
+        .map(|folder| files.iter().filter_map(|file| fs::read_to_string(folder.join(file)).ok()).collect())
+        .collect()
+}
+
+/// Returns the folders of the cgroup of this process and of its parents.
+fn own_folders(controller: &str) -> Vec<PathBuf> {
     let found = Process::myself().and_then(|process| Ok((process.cgroups()?.0, process.mountinfo()?.0)));
     let (groups, mounts) = found.unwrap_or_default();
-    let folders =
-        groups.iter().flat_map(|group| mounts.iter().flat_map(|mount| folders(controller, group, mount)));
-    folders
-        .map(|folder| files.iter().filter_map(|file| fs::read_to_string(folder.join(file)).ok()).collect())
+    groups
+        .iter()
+        .flat_map(|group| mounts.iter().flat_map(|mount| folders(controller, group, mount)))
         .collect()
 }
 

@@ -1,10 +1,12 @@
-//! Sizes the pools for clients by the memory limit, and measures the memory that the process uses.
+//! Sizes the pools for clients by the memory limit, follows changes of that limit, and measures the memory
+//! that the process uses.
 
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use procfs::process::Process;
+use zke_consensus::{MeasureMemory, Memory};
 use zke_front::admission::account::Accounts;
 use zke_front::admission::limits::Limits;
 
@@ -17,12 +19,32 @@ const MEASUREMENT_LIFETIME: Duration = Duration::from_millis(5);
 
 /// Creates the pools for clients. Without a configured memory limit, that of the container applies.
 pub fn accounts(configured: Limits) -> Arc<Accounts> {
-    let memory_bytes = configured.memory_bytes.or_else(container::memory_limit_bytes);
-    let memory_bytes = memory_bytes.filter(|bytes| (*bytes as u64) < UNLIMITED_BYTES);
+    let memory_bytes = configured.memory_bytes.or_else(container::memory_limit_bytes).and_then(as_limit);
     if let Some(bytes) = memory_bytes {
-        tracing::info!(memory_limit_mib = bytes >> 20, "the limits for clients follow the memory limit");
+        tracing::info!(
+            memory_limit_mib = bytes >> 20,
+            "the limits for the tree and for clients follow the memory limit"
+        );
     }
     Arc::new(Accounts::new(Limits { memory_bytes, ..configured }, used_bytes))
+}
+
+/// Returns the measurement that limits the tree. Each call reads the limit of the container again, because Kubernetes
+/// changes it in place, and passes it on to `accounts`. If it cannot be read, the last one stays.
+pub fn measurement(configured: Limits, accounts: Arc<Accounts>) -> MeasureMemory {
+    Arc::new(move || {
+        if let Some(limit) = configured.memory_bytes.or_else(container::memory_limit_bytes).map(as_limit)
+            && limit != accounts.memory_bytes()
+        {
+            tracing::info!(memory_limit_mib = limit.map(|bytes| bytes >> 20), "the memory limit has changed");
+            accounts.set_memory_bytes(limit);
+        }
+        Some(Memory { limit_bytes: accounts.memory_bytes()? as u64, used_bytes: used_bytes() as u64 })
+    })
+}
+
+fn as_limit(bytes: usize) -> Option<usize> {
+    ((bytes as u64) < UNLIMITED_BYTES).then_some(bytes)
 }
 
 /// Returns the resident memory without mapped files, which the kernel can reclaim. 0 if it cannot be measured.

@@ -35,6 +35,7 @@ pub async fn standalone(config: &Config, hub: Arc<Hub>) -> MemberHandle {
         drivers: Drivers::Threads,
         transport: Arc::new(SharedTransport(GrpcTransport::new(Security::Plain))),
         clock: Arc::new(SystemClock),
+        memory: Arc::new(|| None),
         observer: hub,
     };
     let ensemble = MemberHandle::start(setup).await.unwrap();

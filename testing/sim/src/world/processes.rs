@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::runtime::clock::RuntimeClock;
-use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Options, Setup, StartError};
+use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Memory, Options, Setup, StartError};
 use zke_front::admission::account::Accounts;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -94,6 +94,7 @@ impl World {
             retired: false,
             newest_apply_level,
             wall_ahead_ms: Arc::default(),
+            memory: Arc::default(),
         });
         machines.len() - 1
     }
@@ -113,6 +114,11 @@ impl World {
     /// change.
     pub fn set_wall_clock(&self, member: usize, ahead_ms: i64) {
         self.inner.machines.lock()[member].wall_ahead_ms.store(ahead_ms, Relaxed);
+    }
+
+    /// Sets the memory limit of a machine, and the use that its process measures.
+    pub fn set_memory(&self, member: usize, memory: Option<Memory>) {
+        *self.inner.machines.lock()[member].memory.lock() = memory;
     }
 
     /// Tries once to start a process on a machine that has none. Returns whether it started.
@@ -172,9 +178,9 @@ impl World {
 
     async fn start_process(&self, member: usize) -> Result<(), StartError> {
         let (disk, flushes) = (self.disk(member), self.flushes(member));
-        let (newest_apply_level, wall_ahead_ms) = {
+        let (newest_apply_level, wall_ahead_ms, memory) = {
             let machine = &self.inner.machines.lock()[member];
-            (machine.newest_apply_level, machine.wall_ahead_ms.clone())
+            (machine.newest_apply_level, machine.wall_ahead_ms.clone(), machine.memory.clone())
         };
         let stats = Arc::new(Stats::default());
         let of_clients = self.inner.front_options.lock().clone();
@@ -200,6 +206,7 @@ impl World {
             transport: Arc::new(SimTransport::new(self.inner.network.clone(), member)),
             clock: Arc::new(RuntimeClock::<SimRuntime>::starting_now(wall_ahead_ms)),
             observer: witness.clone(),
+            memory: Arc::new(move || *memory.lock()),
         };
         let time = ProcessTime::default();
         let ensemble = time.run(Member::start(setup)).await?;

@@ -14,6 +14,7 @@ mod flipped_bits;
 mod flushes;
 mod full;
 mod full_log;
+mod full_memory;
 mod levels;
 mod liveness;
 mod log_room;

@@ -246,7 +246,7 @@ async fn start_nearly_full(world: &World) -> u64 {
 }
 
 /// Proposes the commands on each of three members at the same time, and waits until all members have applied them.
-async fn propose_on_all(world: &World, commands: impl Fn(usize) -> Vec<Command>) {
+pub async fn propose_on_all(world: &World, commands: impl Fn(usize) -> Vec<Command>) {
     let last = [0, 1, 2].map(|member| {
         commands(member).into_iter().map(|command| world.propose(member, command)).max().expect("some")
     });

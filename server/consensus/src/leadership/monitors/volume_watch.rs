@@ -1,4 +1,4 @@
-//! Checks the free space on this member's volumes, and records it in [`Space`].
+//! Checks the free space on this member's volumes and in its memory, and records it in [`Space`].
 
 use std::sync::Arc;
 
@@ -9,9 +9,11 @@ use crate::core::Core;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::flushes::Flushes;
 use crate::runtime::worker::Worker;
-use crate::space::Space;
 use crate::space::log_room::LogRoom;
+use crate::space::memory_budget::MeasureMemory;
+use crate::space::usage::{Shortage, Usage};
 use crate::space::volume_budget::{self, Shares};
+use crate::space::{Limits, Space};
 
 /// The number of intervals between two checks of the volumes while nothing is written. The checks continue because
 /// other programs may fill the volumes.
@@ -63,7 +65,8 @@ impl<D: Disk> Volumes<D> {
 
 pub(crate) struct VolumeWatch {
     pub(crate) measure: Measure,
-    /// Runs `measure`, which may wait for the disk.
+    pub(crate) memory: MeasureMemory,
+    /// Runs the measurements, which may wait for the disk.
     pub(crate) worker: Worker,
     pub(crate) space: Arc<Space>,
     pub(crate) log_room: Arc<LogRoom>,
@@ -76,14 +79,21 @@ impl VolumeWatch {
         let mut failed = false;
         while !core.is_stopping() {
             let written = self.flushes.begun();
-            let measure = self.measure.clone();
-            let bytes = core.replica.summary().snapshot_bytes;
-            let measured = self.worker.run(move || measure(bytes)).await;
-            match measured {
-                Ok(Ok(shares)) => {
+            let (measure, memory, replica) =
+                (self.measure.clone(), self.memory.clone(), core.replica.clone());
+            let check = move || {
+                let size = || replica.summary().size();
+                let shares = measure(size().snapshot_bytes)?;
+                // The tree may have grown meanwhile, and its size must match the measured memory.
+                let (memory, tree) = (memory(), size());
+                Ok::<_, StorageError>((Limits::of(shares, memory, tree), tree))
+            };
+            match self.worker.run(check).await {
+                Ok(Ok((limits, tree))) => {
                     failed = false;
-                    if self.space.note(shares, bytes) {
-                        log_low_space(self.space.is_low(), shares, bytes);
+                    let was_low = self.space.is_low();
+                    if self.space.note(limits, tree) {
+                        log_change(was_low, self.space.shortage(), limits.usage(tree));
                     }
                 }
                 Ok(Err(error)) if !failed => {
@@ -121,14 +131,11 @@ impl VolumeWatch {
     }
 }
 
-fn log_low_space(low: bool, shares: Shares, tree_bytes: u64) {
-    if low {
-        tracing::error!(
-            tree_bytes,
-            tree_bytes_max = shares.snapshot_bytes_max,
-            "the tree is too large for the volume: writes that grow the tree are refused while the leader or a majority is short of space; enlarge the volume, remove other files from it, or delete znodes"
-        );
-    } else {
-        tracing::info!("the volume has room for the tree again");
+fn log_change(was_low: bool, shortage: Option<Shortage>, usage: Usage) {
+    let Usage { bytes: tree_bytes, bytes_max: tree_bytes_max, .. } = usage;
+    match shortage {
+        Some(full) if full.is_full => tracing::error!(tree_bytes, tree_bytes_max, "{full}"),
+        Some(near) if !was_low => tracing::warn!(tree_bytes, tree_bytes_max, "{near}"),
+        _ => tracing::info!(tree_bytes, tree_bytes_max, "this member has room for the tree again"),
     }
 }

@@ -67,6 +67,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                 input,
                 next,
                 in_flight: VecDeque::new(),
+                in_flight_bytes: 0,
                 is_new,
                 progress: R::Instant::now(),
                 stream,
@@ -138,8 +139,9 @@ struct AppendPipeline<'c, S, R: AsyncRuntime> {
     input: Option<S>,
     /// The next request, which waits for room in the stream's queue.
     next: Option<Request>,
-    /// When each unanswered request was sent, and its first index. The queues of the stream limit their number.
-    in_flight: VecDeque<(R::Instant, u64)>,
+    /// When each unanswered request was sent, its first index, and its size. The queues of the stream limit their number.
+    in_flight: VecDeque<(R::Instant, u64, usize)>,
+    in_flight_bytes: usize,
     /// Whether no entries were sent on this stream yet.
     is_new: bool,
     /// When the last result arrived, or a request was sent while no other was in progress. It is in the future while
@@ -162,12 +164,13 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
     {
         let client = self.client;
         loop {
-            let AppendPipeline { input, next, in_flight, is_new, progress, stream, .. } = &mut self;
+            let AppendPipeline { input, next, in_flight, in_flight_bytes, is_new, progress, stream, .. } =
+                &mut self;
             if input.is_none() && next.is_none() && in_flight.is_empty() {
                 *self.idle = Some(Idle { stream: self.stream, is_new: self.is_new });
                 return None;
             }
-            let unacknowledged = in_flight.front().map(|(_, first_index)| *first_index);
+            let unacknowledged = in_flight.front().map(|(_, first_index, _)| *first_index);
             let result = tokio::select! {
                 biased;
                 result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if !in_flight.is_empty() => {
@@ -189,14 +192,15 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                             if has_entries && std::mem::take(is_new) {
                                 *progress += Duration::from_millis(frame.len() as u64 / BYTES_PER_MS_MIN);
                             }
+                            *in_flight_bytes += frame.len();
+                            in_flight.push_back((R::Instant::now(), first_index, frame.len()));
                             permit.send(frame);
-                            in_flight.push_back((R::Instant::now(), first_index));
                         }
                         continue;
                     }
                     Err(_) => Err(closed::<R>()),
                 },
-                request = next_of(input), if next.is_none() && input.is_some() => {
+                request = next_of(input), if next.is_none() && input.is_some() && *in_flight_bytes < client.window_bytes => {
                     *next = request.map(|request| Request::of(&request));
                     if next.is_none() {
                         *input = None;
@@ -205,7 +209,8 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                 }
                 error = client.purged(unacknowledged), if unacknowledged.is_some() => Err(unreachable::<R>(error)),
             };
-            if let (Ok(result), Some((sent, _))) = (&result, self.in_flight.pop_front()) {
+            if let (Ok(result), Some((sent, _, bytes))) = (&result, self.in_flight.pop_front()) {
+                self.in_flight_bytes -= bytes;
                 client.on_append_result(sent, result);
             }
             if matches!(result, Ok(Ok(_))) {

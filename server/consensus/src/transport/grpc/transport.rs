@@ -128,7 +128,7 @@ impl GrpcTransport {
     }
 
     async fn open_on(&self, kept: KeptChannel, hello: &Hello) -> io::Result<FrameStream> {
-        let (near, far) = FrameStream::pair();
+        let (near, far) = FrameStream::pair_for(hello.kind);
         let FrameStream { outgoing: received, incoming: sending } = far;
         let (frames, sent) = abortable(ReceiverStream::new(sending).map(|data| Frame { data }));
         let mut request = Request::new(frames);

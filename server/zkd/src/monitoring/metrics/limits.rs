@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use zke_consensus::MemberStatus;
+use zke_consensus::{Medium, MemberStatus};
 use zke_front::admission::limits::Resource;
 
 use super::Families;
@@ -33,8 +33,19 @@ impl Families {
                 Some(status.snapshot_bytes as f64),
                 Some(status.snapshot_bytes_max as f64),
             ),
+            (
+                "zkd_tree_memory_bytes",
+                "Estimated memory of the tree",
+                Some(status.memory_bytes as f64),
+                status.memory_bytes_max.map(|bytes| bytes as f64),
+            ),
             ("zkd_volume_bytes", "Used space of the fullest volume", volume_used, volume_size),
         ];
+        self.gauge(
+            "zkd_tree_limited_by_memory",
+            "Whether the tree is closer to its limit in memory than to that on the volume",
+            u8::from(status.limited_by == Medium::Memory).into(),
+        );
         let pools = Resource::ALL.map(|resource| {
             let ((name, help), pool) = (gauge_of(resource), daemon.clients.hub.accounts.pool(resource));
             let capacity = Some(pool.size().capacity).filter(|bytes| *bytes < usize::MAX);

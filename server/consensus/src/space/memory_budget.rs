@@ -1,0 +1,79 @@
+//! Divides a member's memory between the tree and everything else. Pure, so that every size can be tested.
+//!
+//! The tree's share follows from the limit alone. Members with the same limit therefore agree, a restart changes nothing,
+//! and deletes end a refusal although the allocator keeps its pages. The measured use matters only if watches,
+//! connections or partly used pages take more than the rest.
+
+use std::sync::Arc;
+
+/// The memory of this process at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Memory {
+    pub limit_bytes: u64,
+    /// The memory that the kernel cannot reclaim. 0 if it is not known.
+    pub used_bytes: u64,
+}
+
+/// Measures the memory. Returns `None` if there is no limit. It is called twice a second at most, and may block.
+pub type MeasureMemory = Arc<dyn Fn() -> Option<Memory> + Send + Sync>;
+
+/// The memory for the program, its buffers, and the free pages that the allocator keeps. While clients write at full
+/// speed, a member with 128 MiB needs 22 to 41 MiB beside its tree.
+const FIXED_BYTES: u64 = 32 << 20;
+/// The smallest buffer for log entries: two replication requests.
+const BUFFER_BYTES_MIN: u64 = 2 << 20;
+
+impl Memory {
+    /// The memory up to which the tree may grow, if it needs `tree_bytes` now.
+    pub(crate) fn tree_bytes_max(self, tree_bytes: u64) -> u64 {
+        let Memory { limit_bytes, used_bytes } = self;
+        let share = (limit_bytes / 5 * 4).saturating_sub(FIXED_BYTES).max(limit_bytes / 4);
+        // The process is about to be killed at nine tenths, where watches are refused too.
+        let left = (tree_bytes + limit_bytes / 10 * 9).saturating_sub(used_bytes);
+        // Clients that fill their pools must not stop the writes to a small tree.
+        left.clamp(share / 2, share)
+    }
+
+    /// The size in a snapshot up to which sessions may be added to a full tree. They need twelve times as much memory,
+    /// which is a twentieth of the limit.
+    pub(crate) fn sessions_bytes_max(self) -> u64 {
+        self.limit_bytes / 256
+    }
+
+    /// The size of each buffer for log entries: the cache of the log, and the unanswered requests to one member.
+    pub(crate) fn buffer_bytes(self) -> usize {
+        usize::try_from((self.limit_bytes / 64).max(BUFFER_BYTES_MIN)).unwrap_or(usize::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn max_mib(limit_mib: u64, tree_mib: u64, used_mib: u64) -> u64 {
+        Memory { limit_bytes: limit_mib << 20, used_bytes: used_mib << 20 }.tree_bytes_max(tree_mib << 20)
+            >> 20
+    }
+
+    #[test]
+    fn the_manual_has_these_shares() {
+        let page = include_str!("../../../../docs/reference/sizing.md");
+        for (name, limit_mib) in [("128Mi", 128), ("512Mi", 512), ("1Gi", 1_024), ("8Gi", 8_192)] {
+            let row = format!("| {name} | {} MiB |", max_mib(limit_mib, 0, 0));
+            assert!(page.replace(',', "").contains(&row), "{row}");
+        }
+    }
+
+    #[test]
+    fn the_share_shrinks_only_for_a_process_near_its_limit_and_at_most_by_half() {
+        let share = max_mib(1_000, 0, 0);
+        assert_eq!(max_mib(1_000, 700, 750), share);
+        assert_eq!([850, 900, 950].map(|used| max_mib(1_000, 500, used)), [550, 500, 450]);
+        assert_eq!(max_mib(1_000, 1, 2_000), share / 2);
+    }
+
+    #[test]
+    fn the_smallest_limit_has_room_for_a_tree() {
+        assert_eq!(max_mib(16, 0, 0), 4);
+    }
+}
