@@ -12,7 +12,7 @@ spec:
     antiAffinity: Required
     topologySpreadConstraints:
     - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, minDomains: 3, whenUnsatisfiable: DoNotSchedule}
-  # The volume limits the tree, which is held in memory: see docs/reference/sizing.md.
+  # The volume and the memory limit both bound the tree: see docs/reference/sizing.md.
   storage:
     size: 4Gi
   resources:

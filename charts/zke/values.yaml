@@ -96,8 +96,8 @@ tls:
 persistence:
   # If false, the claims are deleted with the release.
   enabled: true
-  # The size also limits the tree, which is held in memory: 8Gi allows 2.8 GiB, which need about 3.7 GiB of memory.
-  # 1Gi allows 304 MiB, which need about 400 MiB. See "Memory" in docs/reference/sizing.md.
+  # The size limits the tree: 8Gi allows 2.8 GiB. The tree is held in memory, so set resources.limits.memory too.
+  # See "Memory" in docs/reference/sizing.md.
   size: 8Gi
   # "-" for prepared volumes without a class.
   storageClass: ""

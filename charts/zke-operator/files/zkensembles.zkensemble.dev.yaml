@@ -2489,7 +2489,7 @@ spec:
                       type: object
                     lowOnSpace:
                       description: >-
-                        True if the tree is too large for the space on the member's volume. Backups
+                        True if the tree is too large for the memory or volume of a member. Backups
                         then prefer another member.
                       nullable: true
                       type: boolean

@@ -138,7 +138,7 @@ groups:
     expr: |
       max by (namespace, ensemble, pod) (
         zkd_volume_bytes{job="zkd"} / zkd_volume_bytes_limit > 0.8
-        or zkd_tree_bytes{job="zkd"} / zkd_tree_bytes_limit > 0.8
+        or (zkd_tree_bytes{job="zkd"} / zkd_tree_bytes_limit > 0.8 unless zkd_tree_limited_by_memory == 1)
       )
     for: 10m
     labels: {severity: warning}
@@ -148,12 +148,32 @@ groups:
 
   - alert: ZkeDiskFull
     expr: |
-      max by (namespace, ensemble, pod) (zkd_low_on_space{job="zkd"}) == 1
+      max by (namespace, ensemble, pod) (zkd_low_on_space{job="zkd"} unless zkd_tree_limited_by_memory == 1) == 1
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.namespace }}/{{ $labels.pod }} has no space for a larger tree. If a majority has none, writes are refused."
+      summary: "{{ $labels.namespace }}/{{ $labels.pod }} has no space on its volume for a larger tree. If a majority has none, writes are refused."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkediskfull
+
+  - alert: ZkeMemoryFilling
+    expr: |
+      max by (namespace, ensemble, pod) (
+        zkd_tree_bytes{job="zkd"} / zkd_tree_bytes_limit > 0.8 and zkd_tree_limited_by_memory == 1
+      )
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The tree of {{ $labels.namespace }}/{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its share of the memory."
+      runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkememoryfilling
+
+  - alert: ZkeMemoryFull
+    expr: |
+      max by (namespace, ensemble, pod) (zkd_low_on_space{job="zkd"} and zkd_tree_limited_by_memory == 1) == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.namespace }}/{{ $labels.pod }} has no memory for a larger tree. If a majority has none, writes are refused."
+      runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkememoryfull
 
   - alert: ZkeCertificateExpiring
     expr: |

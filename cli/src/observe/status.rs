@@ -143,6 +143,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
         version: Some(summary.version.clone()),
         uptime_ms: summary.uptime_ms,
         problem: summary.problem.clone().or(advice),
+        warning: summary.warning.clone(),
     }
 }
 
@@ -232,6 +233,7 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
         message(condition::BACKUP_HEALTHY, "False"),
         message(condition::OPERATOR_CONFLICT, "True"),
         message(condition::MAJORITY_COLOCATED, "True"),
+        message(condition::LOW_ON_SPACE, "True"),
     ];
     Operator {
         operation: status.operation.as_ref().map(|operation| operation.type_.clone()),

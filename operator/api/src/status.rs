@@ -335,7 +335,7 @@ pub struct MemberStatus {
     /// Last entry in the member's log. Shown while there is no leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<LogEnd>,
-    /// True if the tree is too large for the space on the member's volume. Backups then prefer another member.
+    /// True if the tree is too large for the memory or volume of a member. Backups then prefer another member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub low_on_space: Option<bool>,
     /// Reason why the member does not accept clients.

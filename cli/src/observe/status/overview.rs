@@ -44,6 +44,8 @@ pub struct Row {
     pub version: Option<String>,
     pub uptime_ms: Option<u64>,
     pub problem: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -76,8 +78,12 @@ impl Row {
 
 impl Overview {
     pub fn text(&self) -> String {
-        let problem =
-            |row: &Row| Some(paint(PLAIN, &format!("{}: {}", row.name, row.problem.as_ref()?)) + "\n");
+        let problem = |row: &Row| {
+            Some(
+                paint(PLAIN, &format!("{}: {}", row.name, row.problem.as_ref().or(row.warning.as_ref())?))
+                    + "\n",
+            )
+        };
         paragraphs([
             self.headline(),
             self.table(),

@@ -101,6 +101,14 @@ fn a_lagging_member_is_detected_from_the_report_of_the_leader_alone() {
 }
 
 #[test]
+fn a_warning_of_a_member_is_shown_but_does_not_degrade_the_ensemble() {
+    let mut answers = members(0);
+    answers[1].1.as_mut().unwrap().warning = Some("little memory".to_owned());
+    let text = outside_kubernetes(&answers);
+    assert!(text.contains("is healthy") && text.contains("zk-1: little memory"), "{text}");
+}
+
+#[test]
 fn servers_of_different_ensembles_are_not_healthy() {
     let (mut zkd, mut zookeeper) = (members(0), members(0));
     for ((_, answer), id) in zkd.iter_mut().zip(["a", "a", "b"]) {

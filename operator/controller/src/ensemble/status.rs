@@ -12,6 +12,7 @@ pub mod metrics;
 mod placement;
 mod restores;
 pub mod second_operator;
+mod space;
 mod template_edits;
 mod upgrade;
 mod words;
@@ -101,6 +102,7 @@ pub fn next(
     if let Some(placement) = &observation.placement {
         placement::report_placement(&mut status, ensemble, placement, now);
     }
+    space::report_space(&mut status, ensemble, observation, now);
     for failure in failures {
         failure.report(&mut status, now);
     }

@@ -17,13 +17,15 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
         condition::BACKUP_HEALTHY,
         condition::ACCESS_READY,
         condition::OPERATOR_CONFLICT,
+        condition::LOW_ON_SPACE,
     ];
     let mut events = Vec::new();
     for type_ in watched {
         let old = before.conditions.iter().find(|condition| condition.type_ == type_);
         let new = after.conditions.iter().find(|condition| condition.type_ == type_);
         let abnormal =
-            [condition::STALLED, condition::DEGRADED, condition::OPERATOR_CONFLICT].contains(&type_);
+            [condition::STALLED, condition::DEGRADED, condition::OPERATOR_CONFLICT, condition::LOW_ON_SPACE]
+                .contains(&type_);
         match (old, new) {
             (old, Some(new))
                 if old.is_none_or(|old| old.status != new.status || old.reason != new.reason) =>

@@ -13,6 +13,7 @@ use super::*;
 
 mod kstatus;
 mod reasons;
+mod space;
 mod words;
 
 const MANIFEST: &str = r#"
