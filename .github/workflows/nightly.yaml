@@ -23,6 +23,7 @@ jobs:
         - ensembles
         - tasks
         - restores
+        - memory
         - add-ons
         - take-over
         - pravega

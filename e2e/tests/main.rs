@@ -13,6 +13,7 @@ mod life;
 mod local_cluster;
 mod main_job;
 mod many_ensembles;
+mod memory;
 mod monitoring;
 mod network;
 mod operations;

@@ -48,6 +48,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
     (Ensembles, &["e2e::operations::", "e2e::ensemble::", "e2e::pods::", "e2e::fields::"]),
     (Tasks, &["e2e::documents::", "cli::zke::", "e2e::backup::", "e2e::monitoring::"]),
     (Restores, &["e2e::restore::", KILLED_RESTORE]),
+    (Memory, &["e2e::memory::"]),
     (AddOns, &["e2e::life::", "e2e::certificates::", "e2e::network::", "e2e::security::", "e2e::import::"]),
     (TakeOver, &["cli::take_over::"]),
     (Pravega, &["e2e::pravega::"]),

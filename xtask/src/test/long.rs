@@ -25,7 +25,7 @@ const CLUSTER: &str =
     xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
-pub const STAGES: [Long; 29] = [
+pub const STAGES: [Long; 30] = [
     long(Features, 5, "", "xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
         server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
@@ -64,6 +64,9 @@ pub const STAGES: [Long; 29] = [
         operator/controller/src/ensemble/restore cli/src/operate/restore server/backups/ server/zkd/src/admin
         server/zkd/src/commands/restore server/zkd/src/commands/subtree server/zkd/src/commands/verify e2e/tests/restore
         docs/tasks/restore docs/tasks/buckets docs/tasks/back-up docs/tasks/tls.md"),
+    long(Memory, 15, CLUSTER, "server/consensus/src/space server/consensus/src/leadership/growth server/tree/src/state/growth
+        server/tree/src/collections server/zkd/src/process/memory server/zkd/src/process/container e2e/clients/fill
+        e2e/tests/memory"),
     long(AddOns, 20, CLUSTER, "operator/plan/src/replace operator/plan/src/recover operator/plan/src/certificates
         operator/controller/src/access operator/controller/src/certificates operator/controller/src/recovery
         operator/controller/src/user operator/controller/src/ensemble/act/access operator/controller/src/ensemble/act/resize

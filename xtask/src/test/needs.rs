@@ -100,7 +100,9 @@ impl Machine {
                 "it needs the released commits; in a shallow clone, run `git fetch --unshallow`".to_owned(),
             ),
             Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles
-            | Tasks | Restores | AddOns | TakeOver | Pravega | Kerberos => privileges("the local Kubernetes"),
+            | Tasks | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos => {
+                privileges("the local Kubernetes")
+            }
             Torture | PodBench | Disks | Tools => privileges("namespaces and mounts"),
             Buckets | Stores | ClickHouse | Release => {
                 (self.rights < Rights::Install).then(|| "it needs the right to install packages".to_owned())

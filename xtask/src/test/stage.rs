@@ -50,6 +50,8 @@ pub enum Stage {
     Tasks,
     /// Long: test restores in place and from a bucket on the local Kubernetes.
     Restores,
+    /// Long: fill the memory of members on the local Kubernetes, then back up, update and replace them.
+    Memory,
     /// Long: test repairs, imports and security, with csi-resizer, kube-router and cert-manager.
     AddOns,
     /// Long: follow real ZooKeepers and take over, with faults, with Kafka, and on Kubernetes.
@@ -146,7 +148,7 @@ impl Stage {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features | Fuzz
             | Simulation => Use::AllCores,
             LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles | Tasks
-            | Restores | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
+            | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
             Seeds => Use::SpareTime,
             Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
             | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Release
@@ -163,6 +165,7 @@ impl Stage {
                 | Self::Ensembles
                 | Self::Tasks
                 | Self::Restores
+                | Self::Memory
                 | Self::AddOns
                 | Self::TakeOver
                 | Self::Pravega

@@ -81,9 +81,12 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             zke_e2e::go::flux(checkout, progress)?;
             each(1)
         }
-        Stage::MainJob | Stage::Cluster | Stage::Upgrade | Stage::OldUpgrade | Stage::Pravega => {
-            on_cluster(1)
-        }
+        Stage::MainJob
+        | Stage::Cluster
+        | Stage::Upgrade
+        | Stage::OldUpgrade
+        | Stage::Memory
+        | Stage::Pravega => on_cluster(1),
         Stage::Ensembles | Stage::Tasks => on_cluster(ENSEMBLES_AT_A_TIME),
         Stage::Restores => {
             let (alone, others): (Vec<_>, Vec<_>) =
