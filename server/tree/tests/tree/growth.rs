@@ -63,7 +63,7 @@ proptest! {
 fn restored(state: &mut State) -> State {
     let (mut snapshot, mut bytes) = (state.snapshot_begin(), Vec::new());
     while !state.snapshot_next(&mut snapshot, &mut bytes, 1 << 20) {}
-    State::restore([bytes]).unwrap()
+    State::restore([bytes]).expect("a snapshot can be restored")
 }
 
 #[test]
