@@ -13,7 +13,7 @@ use zkd::access::kerberos;
 use zkd::command_line::{Action, CommandLine};
 use zkd::config::{Arguments, Config, Ensemble};
 use zkd::process::shutdown::StopReason;
-use zkd::process::{logging, open_files};
+use zkd::process::{logging, memory, open_files};
 use zkd::{commands, dev, start};
 
 #[global_allocator]
@@ -54,6 +54,10 @@ fn serve_with(run: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<ExitCo
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
     use_small_pages();
+    // This comes before the configuration, because a pipe can be read only once.
+    if let (Some((name, value)), Ok(program)) = (memory::missing_variable(), env::current_exe()) {
+        return restart(&program, vec![(name, value.into())]);
+    }
     // Read the path now, because the system no longer reports it after an upgrade has replaced the file.
     let program = env::current_exe();
     let loaded = Config::load(arguments)?;

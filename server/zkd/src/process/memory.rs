@@ -16,6 +16,17 @@ use super::container;
 const UNLIMITED_BYTES: u64 = 1 << 60;
 /// For how long a thread reuses a measurement. It can add a few MiB of watches in this time.
 const MEASUREMENT_LIFETIME: Duration = Duration::from_millis(5);
+/// The time for which mimalloc keeps free pages, in milliseconds.
+const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+/// The smallest limit that has room beside a full tree for those pages, which take 15 to 35 MiB.
+const ROOM_FOR_FREE_PAGES_BYTES: usize = 512 << 20;
+
+/// Returns the variable that makes the allocator return free pages at once, if the container is small and the variable
+/// is not set. The allocator reads it only when the program starts.
+pub fn missing_variable() -> Option<(&'static str, &'static str)> {
+    let is_small = container::memory_limit_bytes().is_some_and(|bytes| bytes < ROOM_FOR_FREE_PAGES_BYTES);
+    (is_small && std::env::var_os(PURGE_DELAY).is_none()).then_some((PURGE_DELAY, "0"))
+}
 
 /// Creates the pools for clients. Without a configured memory limit, that of the container applies.
 pub fn accounts(configured: Limits) -> Arc<Accounts> {
