@@ -27,7 +27,7 @@ const RULES: [(&str, Rules); 7] = [
     }),
     ("server/front/src/lib.rs", Rules {
         layers: &[
-            "admission auth faults relay requests verdict", "options telemetry", "endings", "connection", "hub",
+            "admission auth faults relay requests verdict", "telemetry", "endings", "connection", "hub",
             "admission_queue", "clients", "login socket",
         ],
         exceptions: &[],

@@ -34,6 +34,7 @@ use axum::routing::any;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
+pub use zke_config::ConsoleMode as Mode;
 use zke_front::clients::Clients;
 use zke_net::work_limiter::WorkLimiter;
 
@@ -44,15 +45,6 @@ use logins::Logins;
 const LARGE_FORMS_MAX: usize = 2;
 const OFF: &str = "The console is switched off. To use it, set zke.console=read in zoo.cfg, or server.console: Read in \
                    the ZkEnsemble.\n";
-
-/// The access that the console allows: `zke.console`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Mode {
-    Off,
-    #[default]
-    Read,
-    Write,
-}
 
 pub struct Settings {
     pub mode: Mode,

@@ -8,8 +8,9 @@
 
 pub mod account;
 pub(crate) mod eviction;
-pub mod limits;
 pub mod pool;
 pub mod thread_time;
 pub mod throttle;
 pub(crate) mod write_cost;
+
+pub use zke_config::limits;

@@ -19,9 +19,10 @@ pub mod endings;
 pub mod faults;
 pub mod hub;
 pub mod login;
-pub mod options;
 pub mod relay;
 pub mod requests;
 pub mod socket;
 pub mod telemetry;
 mod verdict;
+
+pub use zke_config::options;

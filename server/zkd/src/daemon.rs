@@ -101,7 +101,8 @@ impl Daemon {
             tokio::time::sleep(LIVE_INTERVAL).await;
             let (daemon, file) = (Arc::clone(&self), file.clone());
             // A mounted file may be slow. If it hangs, only this loop stops.
-            let reading = tokio::task::spawn_blocking(move || Live::read(&file, &daemon.config));
+            let reading =
+                tokio::task::spawn_blocking(move || crate::config::read_live(&file, &daemon.config));
             let Ok(read) = reading.await else { continue };
             let apply = |live: &Live| {
                 logging::set_filter(live.log_filter.as_deref());

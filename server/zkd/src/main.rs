@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::access::kerberos;
 use zkd::command_line::{Action, CommandLine};
-use zkd::config::{Arguments, Config, Ensemble};
+use zkd::config::{Arguments, Ensemble};
 use zkd::process::shutdown::StopReason;
 use zkd::process::{logging, memory, open_files};
 use zkd::{commands, dev, start};
@@ -60,7 +60,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
     // Read the path now, because the system no longer reports it after an upgrade has replaced the file.
     let program = env::current_exe();
-    let loaded = Config::load(arguments)?;
+    let loaded = zkd::config::load(arguments)?;
     refuse_copy(&loaded.config.ensemble)?;
     // Only a new run can get other variables safely. An error here is reported by the start.
     let variables = kerberos::environment(&loaded.config.security).unwrap_or_default();

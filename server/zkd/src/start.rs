@@ -369,7 +369,7 @@ fn setup(
             cpu_limit_cores: container::cpu_limit_cores(),
             serve_at_once: !managed,
             follows: config.follow.is_some(),
-            settings: config.replicated(),
+            settings: crate::config::replicated(config),
             configured: members.configured(config),
             replace_blank_disks: config.replace_emptied_servers,
             newest_apply_level: newest_apply_level(),

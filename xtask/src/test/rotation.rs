@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn the_main_test_of_a_file_goes_before_stages_with_broad_paths_and_the_upgrade_before_all() {
-        let kerberos = "server/zkd/src/config/kerberos.rs";
+        let kerberos = "server/config/src/kerberos.rs";
         for commits in 0..STAGES.len() {
             let of = |file| chosen(&change(&["Cargo.lock", kerberos, file], 20), &history::empty(), commits);
             assert!(of("server/zkd/src/lib.rs").contains(&Kerberos));

@@ -3,18 +3,9 @@
 //! A bucket holds tokens. Each connection takes one, and new ones are added at a steady rate. If the bucket is large
 //! enough, all clients of a failed member can connect at once, and further ones only at that rate.
 
-use std::num::NonZeroU32;
 use std::time::Duration;
 
-/// The settings, as ZooKeeper names them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ConnectionThrottle {
-    /// `connection_throttle_tokens`.
-    pub tokens_max: NonZeroU32,
-    /// `connection_throttle_fill_count`: this many tokens are added in each `fill_time_ms`.
-    pub fill_count: u32,
-    pub fill_time_ms: NonZeroU32,
-}
+pub use zke_config::options::ConnectionThrottle;
 
 /// A token bucket that limits the rate of new connections.
 #[derive(Debug)]
@@ -47,6 +38,8 @@ impl Bucket {
 
 #[cfg(test)]
 mod tests {
+    use std::num::NonZeroU32;
+
     use super::*;
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+pub use zke_config::options::Switch;
 use zke_net::certificate::UserCertificates;
 
 use crate::auth::digest_algorithm::DigestAlgorithm;
@@ -71,11 +72,3 @@ pub type SharedCredentials = RwLock<Arc<AuthConfig>>;
 
 /// Users of SASL by name, with their passwords.
 pub type Users = HashMap<String, Secret>;
-
-/// Whether a scheme is enabled. ZooKeeper's default is `On`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Switch {
-    #[default]
-    On,
-    Off,
-}

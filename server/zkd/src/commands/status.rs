@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::config::{Arguments, Config};
+use crate::config::Arguments;
 use crate::existing_data::neighbours::SRVR_BYTES_MAX;
 use crate::sockets;
 
@@ -35,7 +35,7 @@ pub(super) fn print(answer: Result<String>) -> ExitCode {
 
 /// Returns the answer of a server that accepts writes.
 fn ask(arguments: &Arguments) -> Result<String> {
-    let config = Config::load(arguments)?.config;
+    let config = crate::config::load(arguments)?.config;
     let port = config.clients.filter(|_| !config.security.requires_tls);
     let port = port.context("this server accepts only TLS: use /readyz on its HTTP port instead")?;
     let host = port.host.as_ref().filter(|host| !host.is_unspecified());

@@ -8,9 +8,11 @@ use zke_keys::{self as keys, Effect};
 use zke_net::causes::chain;
 
 use super::properties::Property;
-use super::settings::{Origin, Settings, flaw_of_key};
+use super::settings::{Origin, flaw_of_key};
 use super::zoo_cfg::{self, Trusted};
-use super::{ConfigError, properties, read_dynamic_file, read_myid, read_text, secrecy, start_scripts};
+use super::{
+    ConfigError, new_settings, properties, read_dynamic_file, read_myid, read_text, secrecy, start_scripts,
+};
 
 /// The explanation for a key that needs other lines to have an effect, or that only shares a prefix with a known key.
 const NOT_ASKED_FOR: &str = "nothing in this configuration uses it";
@@ -49,7 +51,7 @@ enum Verdict {
 /// [`ConfigError`] if a file cannot be read.
 pub fn check(file: &Path) -> Result<Report, ConfigError> {
     let text = read_text(file)?;
-    let mut settings = Settings::new(&[]);
+    let mut settings = new_settings(&[]);
     settings.add_file(file, &text);
     let mut stated = stated(file, &text);
     let servers = settings.peek("dynamicConfigFile").map(PathBuf::from);

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use super::settings::Settings;
 use super::zoo_cfg::{self, Trusted};
-use super::{Config, ConfigError, Loaded};
+use super::{Config, ConfigError, Loaded, new_settings};
 
 /// The smallest size that a member chooses by itself. It allocates several segments at its start.
 const SEGMENT_BYTES: u64 = 2 << 20;
@@ -42,7 +41,7 @@ pub(crate) fn load(
     addresses: &str,
     properties: &[(String, String)],
 ) -> Result<Loaded, ConfigError> {
-    let mut settings = Settings::new(properties);
+    let mut settings = new_settings(properties);
     for (keys, advice) in OWNED {
         let find = |key: &&str| {
             if key.ends_with('.') { settings.prefixed(key).next() } else { settings.get(key) }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use zke_config::java_options::{begins_with, key_of_property};
 use zke_keys::{self as keys, Effect};
 
 use super::settings::{Origin, Settings};
@@ -28,28 +29,6 @@ const VARIABLES: [&str; 8] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
     "_JAVA_OPTIONS",
-];
-/// The beginnings of the properties that ZooKeeper reads without the prefix `zookeeper.`.
-const WITHOUT_PREFIX: [&str; 4] = ["jute.", "java.", "readonlymode.", "znode."];
-/// The beginnings of the keys that ZooKeeper reads only from its file (`QuorumPeerConfig`).
-const ONLY_IN_FILE: [&str; 17] = [
-    "clientPort",
-    "data",
-    "dynamicConfigFile",
-    "initLimit",
-    "localSessions",
-    "maxClientCnxns",
-    "maxSessionTimeout",
-    "metricsProvider.",
-    "minSessionTimeout",
-    "quorumListenOnAllIPs",
-    "reconfigEnabled",
-    "secureClientPort",
-    "server.",
-    "sslQuorum",
-    "standaloneEnabled",
-    "syncLimit",
-    "tickTime",
 ];
 /// The beginnings of the keys that only the build with Kerberos uses.
 const KERBEROS: [&str; 3] = ["kerberos.", "security.auth_to_local", "java.security.krb5.conf"];
@@ -135,18 +114,6 @@ fn lost_keys(settings: &Settings, text: &str) -> Vec<String> {
     let names = option_names(text);
     let keys = names.iter().filter_map(|name| key_of_property(name));
     keys.filter(|key| has_effect(key) && settings.get(key).is_none()).map(str::to_owned).collect()
-}
-
-/// Returns `None` for a property that ZooKeeper ignores.
-pub(super) fn key_of_property(name: &str) -> Option<&str> {
-    match name.strip_prefix("zookeeper.") {
-        Some(key) => (!begins_with(key, &ONLY_IN_FILE)).then_some(key),
-        None => begins_with(name, &WITHOUT_PREFIX).then_some(name),
-    }
-}
-
-fn begins_with(text: &str, beginnings: &[&str]) -> bool {
-    beginnings.iter().any(|beginning| text.starts_with(*beginning))
 }
 
 fn has_effect(key: &str) -> bool {

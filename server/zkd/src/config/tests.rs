@@ -8,6 +8,7 @@ mod security;
 
 use std::error::Error as _;
 use std::fs;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use zke_front::auth::secret::Secret;
@@ -35,7 +36,7 @@ fn load(text: &str, properties: &[&str], myid: Option<&str>, pod: Option<&str>) 
     };
     let here = format!("{}/", data_dir.path().display());
     let shorten = |text: String| text.replace(&here, "");
-    Config::load(&arguments)
+    crate::config::load(&arguments)
         .map(|loaded| Loaded { warnings: loaded.warnings.into_iter().map(shorten).collect(), ..loaded })
         .map_err(|error| shorten(error.to_string()))
 }
@@ -235,7 +236,7 @@ fn a_data_dir_without_a_config_file_configures_a_standalone_server_on_loopback()
         properties: vec![("jute.maxbuffer".to_owned(), "2000".to_owned())],
         pod_name: None,
     };
-    let Loaded { config, warnings } = Config::load(&arguments).expect("valid");
+    let Loaded { config, warnings } = crate::config::load(&arguments).expect("valid");
     assert_eq!(
         (config.data_dir.as_path(), config.log_dir.as_path()),
         (Path::new("/data"), Path::new("/data"))
@@ -358,7 +359,7 @@ fn a_missing_key_or_file_is_named_in_the_error() {
         properties: vec![],
         pod_name: None,
     };
-    let error = Config::load(&arguments).expect_err("no file");
+    let error = crate::config::load(&arguments).expect_err("no file");
     assert_eq!(error.to_string(), "cannot read /nowhere/zoo.cfg");
     assert!(error.source().is_some());
 }

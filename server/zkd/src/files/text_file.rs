@@ -5,6 +5,8 @@
 use std::path::Path;
 use std::{fs, io};
 
+pub(crate) use zke_config::properties::{is_space, lines};
+
 pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The way to read a file that is not valid UTF-8. Java has one for each kind of file.
@@ -52,16 +54,6 @@ fn wide_encoding(bytes: &[u8]) -> Option<&'static str> {
         | [0, 1..=0xff, 0, 1..=0xff, ..] => Some("UTF-16"),
         _ => None,
     }
-}
-
-/// Splits a text at each LF, CRLF and CR, as Java does.
-pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().flat_map(|line| line.split('\r'))
-}
-
-/// Whether `c` is white space in Unicode or in Java, which includes the control characters.
-pub(crate) fn is_space(c: char) -> bool {
-    c <= ' ' || c.is_whitespace()
 }
 
 #[cfg(test)]

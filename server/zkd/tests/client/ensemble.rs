@@ -29,7 +29,7 @@ pub async fn standalone(config: &Config, hub: Arc<Hub>) -> MemberHandle {
             session_timeout_ms_min,
             container_check_interval_ms: u64::try_from(config.container_check_interval_ms).unwrap(),
             serve_at_once: true,
-            settings: config.replicated(),
+            settings: zkd::config::replicated(config),
             ..Options::default()
         },
         drivers: Drivers::Threads,

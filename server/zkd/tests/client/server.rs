@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use zkd::access::Access;
-use zkd::config::{Arguments, Config};
+use zkd::config::Arguments;
 use zkd::daemon::Daemon;
 use zkd::ports::accept::PortProtocol;
 use zkd::ports::listener;
@@ -48,7 +48,7 @@ impl Server {
             properties: properties.iter().map(own).collect(),
             pod_name: None,
         };
-        let config = Config::load(&arguments).unwrap().config;
+        let config = zkd::config::load(&arguments).unwrap().config;
         let runtime = Runtime::new().unwrap();
         let (daemon, listeners, address, secure) = runtime.block_on(async {
             let stats = Arc::new(Stats::default());

@@ -22,7 +22,7 @@ fn line_ends_and_byte_order_marks_do_not_change_a_configuration() {
             let latin_1: Vec<u8> = text.replace('\n', end).chars().map(|c| c as u8).collect();
             fs::write(dir.path().join(name), [mark.as_bytes(), &latin_1].concat()).expect("a file");
         }
-        let Loaded { config, warnings } = Config::load(&arguments).expect("valid");
+        let Loaded { config, warnings } = crate::config::load(&arguments).expect("valid");
         assert_eq!((config.client_options.tick_ms, config.clients.expect("a port").port), (1234, 6));
         assert!(matches!(&warnings[..], [one] if one.contains("zoo.cfg:7: x ")), "{warnings:?}");
     }

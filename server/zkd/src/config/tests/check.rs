@@ -39,7 +39,7 @@ fn a_check_and_a_start_both_refuse_an_option_that_only_a_script_sets() {
     for (line, starts) in [("", false), ("jute.maxbuffer=4096", true)] {
         fs::write(&file, format!("dataDir=/data\nclientPort=2181\n{line}")).expect("a file");
         let report = check(&file).expect("a file that can be read");
-        assert_eq!((report.starts, Config::load(&arguments).is_ok()), (starts, starts), "{report}");
+        assert_eq!((report.starts, crate::config::load(&arguments).is_ok()), (starts, starts), "{report}");
         assert_eq!(report.to_string().contains("java.env sets jute.maxbuffer"), !starts, "{report}");
     }
 }
@@ -100,7 +100,10 @@ no server can start with this file
 #[test]
 fn a_check_refuses_settings_of_kerberos_that_cannot_work() {
     let report = |line| checked(&format!("dataDir=/data\nclientPort=2181\n{line}\n")).1;
-    assert!(report("security.auth_to_local=RULE:[x]").contains("is invalid: write DEFAULT"));
+    assert_eq!(
+        report("security.auth_to_local=RULE:[x]").contains("is invalid: write DEFAULT"),
+        cfg!(feature = "kerberos")
+    );
     assert_eq!(report("zke.keytab=/k").contains("--features kerberos"), !cfg!(feature = "kerberos"));
 }
 

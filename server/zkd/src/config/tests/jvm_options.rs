@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::config::{Arguments, Config, Loaded};
+use crate::config::{Arguments, Loaded};
 
 const REQUIRED: &str = "-Xmx1g -Dzookeeper.enforce.auth.enabled=true";
 const MANAGED: &str = "zke.mode=managed\nzke.ensemble=a/b\nzke.peerAddress={pod}.b:2888";
@@ -28,7 +28,7 @@ fn load(start: Start, name: &str, options: &str) -> Result<Loaded, String> {
     };
     let variables = [("ZOO_CONF_DIR", folder.path().to_str().unwrap()), (name, options)];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    Config::load_with(&arguments, &variables.into()).map_err(|error| error.to_string())
+    crate::config::load_with(&arguments, &variables.into()).map_err(|error| error.to_string())
 }
 
 #[test]

@@ -70,7 +70,7 @@ mod tests {
         let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, "dataDir=/data\nclientPort=2181\ntickTime=2000\n").expect("a file");
         let arguments = Arguments { config: Some(file), data_dir: None, properties: vec![], pod_name: None };
-        Config::load(&arguments).expect("a valid configuration").config
+        crate::config::load(&arguments).expect("a valid configuration").config
     }
 
     const CONF: &str = "clientPort=2181

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use zke_keys::{self as keys, Effect};
 use zke_wire::{Host, parse_port};
 
-use super::secrecy::{self, HIDDEN, KeyFilter};
-use super::{ConfigError, properties, start_scripts};
+use crate::secrecy::{self, HIDDEN, KeyFilter};
+use crate::{ConfigError, java_options, kerberos, properties};
 
 /// The location where a setting was defined.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl fmt::Display for Origin {
 
 /// One value, with its key and its origin.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Setting {
+pub struct Setting {
     pub key: String,
     pub value: String,
     pub origin: Origin,
@@ -102,7 +102,7 @@ const INVISIBLE: &str = "the key contains a byte order mark, text in UTF-16 or a
                          this line again, and save the file as UTF-8";
 
 /// Explains why zkd does not know a key, if a misspelling is not the likely cause.
-pub(super) fn flaw_of_key(key: &str) -> Option<&'static str> {
+pub fn flaw_of_key(key: &str) -> Option<&'static str> {
     if key == HIDDEN {
         return Some(
             "the key is unknown, and may be a part of a secret: write each secret as key=value on one line",
@@ -137,7 +137,7 @@ const OTHER_VARIABLES: [&str; 4] = ["LOG", "PORT", "PORT_", "SERVICE_"];
 /// The settings that were not taken yet. If a key is set several times, the last value wins. A file overrides the
 /// command line, as in ZooKeeper, and the environment overrides both.
 #[derive(Debug, Default)]
-pub(super) struct Settings {
+pub struct Settings {
     left: Vec<Setting>,
     /// All lines of files, taken or not.
     lines: Vec<Setting>,
@@ -147,6 +147,8 @@ pub(super) struct Settings {
     dropped: Vec<Origin>,
     shown_file: Option<String>,
     warnings: Vec<String>,
+    /// `None` for a server without Kerberos. Cargo joins the features of all programs, so the feature does not show that.
+    pub(crate) kerberos: Option<kerberos::RuleCheck>,
 }
 
 impl Settings {
@@ -160,9 +162,15 @@ impl Settings {
         settings
     }
 
+    /// Makes these the settings of a server that has Kerberos.
+    #[cfg(feature = "kerberos")]
+    pub fn with_kerberos(self) -> Self {
+        Self { kerberos: Some(|settings| kerberos::names::Names::new(settings).map(drop)), ..self }
+    }
+
     /// Adds a `-D` option.
     pub fn add_property(&mut self, name: &str, value: &str, origin: Origin) {
-        let is_read = start_scripts::key_of_property(name).is_some();
+        let is_read = java_options::key_of_property(name).is_some();
         self.add(name, properties::trimmed(name, value), origin, (!is_read).then_some("-Dzookeeper."));
     }
 

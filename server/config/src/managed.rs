@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use zke_net::certificate::LOWEST_ISSUE_FILE;
 use zke_wire::Address;
 
-use super::ConfigError;
-use super::settings::Settings;
+use crate::ConfigError;
+use crate::settings::Settings;
 
 /// A member of an ensemble that our operator manages. Peers and the operator connect with mutual TLS only.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct PeerTls {
 
 impl Managed {
     /// Takes the `zke.` keys. `pod` is the name from the environment.
-    pub(super) fn take(settings: &mut Settings, file: &Path, pod: Option<&str>) -> Result<Self, ConfigError> {
+    pub(crate) fn take(settings: &mut Settings, file: &Path, pod: Option<&str>) -> Result<Self, ConfigError> {
         let missing = |key, advice| ConfigError::Missing { file: file.to_owned(), key, advice };
         let pod = pod
             .filter(|pod| is_name(pod))

@@ -1,18 +1,21 @@
 //! The settings of Kerberos. They have no effect without a keytab, which a JAAS file may name too.
 
-#[cfg(any(test, feature = "kerberos"))]
-pub(crate) mod names;
+#[cfg(feature = "kerberos")]
+pub mod names;
 
 use std::path::PathBuf;
 
-use super::ConfigError;
-use super::settings::Settings;
+use crate::ConfigError;
+use crate::settings::Settings;
 
-pub(crate) const WRONG_BUILD: &str = concat!(
+pub const WRONG_BUILD: &str = concat!(
     "this build has no Kerberos: use the image with the tag ",
     env!("CARGO_PKG_VERSION"),
     "-kerberos, or build zkd with --features kerberos"
 );
+
+/// Checks `security.auth_to_local`.
+pub(crate) type RuleCheck = fn(&Kerberos) -> Result<(), String>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Kerberos {
@@ -25,14 +28,14 @@ pub struct Kerberos {
 }
 
 impl Kerberos {
-    pub(super) fn take(settings: &mut Settings) -> Result<Self, ConfigError> {
+    pub(crate) fn take(settings: &mut Settings) -> Result<Self, ConfigError> {
+        let check = settings.kerberos;
         let keytab = settings.take_as("zke.keytab", |setting| {
-            if cfg!(feature = "kerberos") { setting.path() } else { Err(setting.refused(WRONG_BUILD)) }
+            if check.is_some() { setting.path() } else { Err(setting.refused(WRONG_BUILD)) }
         })?;
         let rules = settings.take_as("security.auth_to_local", |setting| {
-            #[cfg(any(test, feature = "kerberos"))]
-            names::Names::new(&Self { rules: Some(setting.value.clone()), ..Self::default() })
-                .map_err(|problem| setting.refused(problem))?;
+            let rules = Self { rules: Some(setting.value.clone()), ..Self::default() };
+            check.map_or(Ok(()), |check| check(&rules)).map_err(|problem| setting.refused(problem))?;
             Ok(setting.value.clone())
         })?;
         let mut text = |key| settings.take(key).map(|setting| setting.value);

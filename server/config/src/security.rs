@@ -5,16 +5,16 @@
 
 use std::path::{Path, PathBuf};
 
-use zke_front::auth::config::Switch;
-use zke_front::auth::digest_algorithm::DigestAlgorithm;
-use zke_front::auth::secret::Secret;
-use zke_front::options::SaslOptions;
 use zke_net::file_name::shown;
 use zke_wire::Listen;
 
-use super::ConfigError;
-use super::kerberos::Kerberos;
-use super::settings::{Setting, Settings};
+use crate::ConfigError;
+use crate::digest_algorithm::DigestAlgorithm;
+use crate::kerberos::Kerberos;
+use crate::options::SaslOptions;
+use crate::options::Switch;
+use crate::secret::Secret;
+use crate::settings::{Setting, Settings};
 
 /// The default of `netty.server.outstandingHandshake.limit`, the limit on simultaneous handshakes. Each costs about 40
 /// KiB and a signature. With this limit, all clients of a failed member reconnect within a second or two.
@@ -31,7 +31,7 @@ pub struct Security {
     pub unified: bool,
     /// `zke.requireTls`: even the plain port accepts only TLS.
     pub requires_tls: bool,
-    /// `zke.usersFile`, see [`zke_admin::users`]. It is read again when it changes.
+    /// `zke.usersFile`, see `zke_admin::users`. It is read again when it changes.
     pub users_file: Option<PathBuf>,
     pub skips_acl: bool,
     /// Whether `auth` with scheme `digest` is accepted.
@@ -136,7 +136,7 @@ pub struct Sasl {
 }
 
 impl Security {
-    pub(super) fn take(settings: &mut Settings, file: Option<&Path>) -> Result<Self, ConfigError> {
+    pub(crate) fn take(settings: &mut Settings, file: Option<&Path>) -> Result<Self, ConfigError> {
         refuse_what_is_not_checked(settings)?;
         let secure_clients = take_secure_clients(settings)?;
         let unified = settings.take("client.portUnification");
@@ -257,7 +257,7 @@ impl Tls {
         })
     }
 
-    pub(super) fn between_servers(key_store: Store, trust_store: Store) -> Self {
+    pub(crate) fn between_servers(key_store: Store, trust_store: Store) -> Self {
         Self {
             key_store,
             key_file: None,
@@ -272,7 +272,7 @@ impl Tls {
 
 impl QuorumTls {
     /// Takes the `ssl.quorum.*` keys, even if TLS is off. They apply only with `wanted`, the setting that enables TLS.
-    pub(super) fn take(
+    pub(crate) fn take(
         settings: &mut Settings,
         wanted: Option<&Setting>,
     ) -> Result<Option<Self>, ConfigError> {
@@ -331,7 +331,7 @@ impl Versions {
 
 impl Store {
     /// Takes the keys that begin with `prefix`.
-    pub(super) fn take(settings: &mut Settings, prefix: &str) -> Result<Option<Self>, ConfigError> {
+    pub(crate) fn take(settings: &mut Settings, prefix: &str) -> Result<Option<Self>, ConfigError> {
         let location = settings.take(&format!("{prefix}.location"));
         let kind = settings.take(&format!("{prefix}.type"));
         let password = settings.take(&format!("{prefix}.password"));
@@ -473,7 +473,7 @@ fn read_digest_algorithm(setting: &Setting) -> Result<DigestAlgorithm, ConfigErr
 }
 
 /// Returns whether a text has the form of a super digest.
-pub(crate) fn is_digest(text: &str) -> bool {
+pub fn is_digest(text: &str) -> bool {
     text.split_once(':').is_some_and(|(user, digest)| !user.is_empty() && !digest.is_empty())
 }
 

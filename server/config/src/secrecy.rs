@@ -4,13 +4,13 @@
 //! wrapped, it looks like the next key. If the equals sign is lost, it is a part of its key.
 
 /// The text that is shown in place of a secret.
-pub(super) const HIDDEN: &str = "(hidden)";
+pub const HIDDEN: &str = "(hidden)";
 /// The ends of the keys whose values zkd uses as secrets, in lower case.
 const SECRET_KEYS: [&str; 3] = ["store.password", "superpassword", "superdigest"];
 
 /// Returns whether a value must not be shown: a password, or something from which a password can be found. This
 /// includes misspelt keys, keys of other programs, and the users of a JAAS file.
-pub(super) fn is_secret(key: &str) -> bool {
+pub fn is_secret(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     key.starts_with("user_")
         || ["pass", "pasw", "pwd", "digest", "secret", "token"].iter().any(|word| key.contains(word))
@@ -18,7 +18,7 @@ pub(super) fn is_secret(key: &str) -> bool {
 }
 
 /// Returns `key=value`, without any secret.
-pub(super) fn shown(key: &str, value: &str) -> String {
+pub fn shown(key: &str, value: &str) -> String {
     if is_secret(key) || contains_secret(value) {
         format!("{key}={HIDDEN}")
     } else {
@@ -27,13 +27,13 @@ pub(super) fn shown(key: &str, value: &str) -> String {
 }
 
 /// Whether a value may contain a secret that belongs elsewhere.
-pub(super) fn contains_secret(value: &str) -> bool {
+pub fn contains_secret(value: &str) -> bool {
     let mut names = value.rsplit('=').skip(1).filter_map(|before| before.split_whitespace().next_back());
     contains_known_secret(value) || names.any(is_secret)
 }
 
 /// Whether a value contains a private key, or the line of a secret that zkd uses.
-pub(super) fn contains_known_secret(value: &str) -> bool {
+pub fn contains_known_secret(value: &str) -> bool {
     let lower = value.to_ascii_lowercase();
     let has_line = |key: &&str| lower.split(*key).skip(1).any(|rest| rest.starts_with(['=', ':', ' ', '\t']));
     value.contains("PRIVATE KEY-") || SECRET_KEYS.iter().any(has_line)
@@ -41,7 +41,7 @@ pub(super) fn contains_known_secret(value: &str) -> bool {
 
 /// Hides the keys that may be parts of secrets, in a series of settings. None of these keys has an effect.
 #[derive(Debug, Default)]
-pub(super) struct KeyFilter {
+pub struct KeyFilter {
     is_after_secret: bool,
 }
 

@@ -101,7 +101,7 @@ mod tests {
             10.. => format!("{} KiB", bytes >> 10),
             _ => format!("{bytes} B"),
         };
-        let page = include_str!("../../../../docs/reference/limits.md");
+        let page = include_str!("../../../docs/reference/limits.md");
         let mut rows = page.lines().skip_while(|line| !line.starts_with("| pool |")).skip(2);
         for resource in Resource::ALL {
             let [size, smallest] = [None, Some(0)]

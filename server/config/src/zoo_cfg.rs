@@ -4,30 +4,30 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use zke_console::Mode;
-use zke_front::admission::limits::Limits;
-use zke_front::admission::throttle::ConnectionThrottle;
-use zke_front::options::{Options, SessionTimeoutBounds};
 use zke_wire::keeper::Dialect;
 use zke_wire::{FrameDecoder, Host, Listen, Role, Server, ServerId};
 
-use super::follow::Followed;
-use super::managed::Managed;
-use super::security::{QuorumTls, Security};
-use super::settings::{Setting, Settings};
-use super::{BindRetry, Callers, Config, ConfigError, Ensemble, Live, PeerListenConfig};
-use crate::files::text_file;
+use crate::follow::Followed;
+use crate::limits::Limits;
+use crate::managed::Managed;
+use crate::options::ConnectionThrottle;
+use crate::options::{Options, SessionTimeoutBounds};
+use crate::security::{QuorumTls, Security};
+use crate::settings::{Setting, Settings};
+use crate::{
+    BindRetry, Callers, Config, ConfigError, ConsoleMode, Ensemble, Live, PeerListenConfig, properties,
+};
 
 /// The networks in which servers may use plain text if there is no `sslQuorum` line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trusted {
+pub enum Trusted {
     Loopback,
     /// For the variables of the official image, because a compose file must work unchanged.
     PrivateNetworks,
 }
 
 /// Returns the configuration for `--data-dir` alone. It is meant for a laptop, so it listens only on loopback.
-pub(super) fn standalone(settings: &mut Settings, data_dir: &Path) -> Result<Config, ConfigError> {
+pub fn standalone(settings: &mut Settings, data_dir: &Path) -> Result<Config, ConfigError> {
     let here = Host::parse("127.0.0.1");
     let clients = Some(Listen { host: here.clone(), port: 2181 });
     let directories = Directories { data: data_dir.to_owned(), log: data_dir.to_owned() };
@@ -39,7 +39,7 @@ pub(super) fn standalone(settings: &mut Settings, data_dir: &Path) -> Result<Con
 }
 
 /// Reads the settings of `file`. `read_myid` gets the data directory; `pod` is this pod's name, if there is one.
-pub(super) fn config(
+pub fn config(
     settings: &mut Settings,
     file: &Path,
     pod: Option<&str>,
@@ -139,7 +139,7 @@ fn described_ensemble(
     }
     let myid = read_myid()?;
     // ZooKeeper reads only the first line.
-    let myid = text_file::lines(myid.trim()).next().unwrap_or_default().trim();
+    let myid = properties::lines(myid.trim()).next().unwrap_or_default().trim();
     let own = ServerId::parse(myid).and_then(|id| servers.iter().find(|server| server.id == id));
     let own = own.ok_or_else(|| {
         last.refused(format!(
@@ -346,7 +346,7 @@ fn read_snap_count(setting: &Setting) -> Result<i32, ConfigError> {
 }
 
 /// Reads a limit. 0 and negative numbers mean no limit.
-pub(super) fn read_limit(setting: &Setting) -> Result<Option<NonZeroU32>, ConfigError> {
+pub fn read_limit(setting: &Setting) -> Result<Option<NonZeroU32>, ConfigError> {
     let limit: i32 =
         setting.value.parse().map_err(|_| setting.refused("write a number, or 0 for no limit"))?;
     Ok(u32::try_from(limit).ok().and_then(NonZeroU32::new))
@@ -438,11 +438,11 @@ fn take_admin_http(settings: &mut Settings, default: Option<Host>) -> Result<Opt
     Ok(enabled.then_some(Listen { host, port }))
 }
 
-fn read_console(setting: &Setting) -> Result<Mode, ConfigError> {
+fn read_console(setting: &Setting) -> Result<ConsoleMode, ConfigError> {
     match setting.value.to_ascii_lowercase().as_str() {
-        "off" => Ok(Mode::Off),
-        "read" => Ok(Mode::Read),
-        "write" => Ok(Mode::Write),
+        "off" => Ok(ConsoleMode::Off),
+        "read" => Ok(ConsoleMode::Read),
+        "write" => Ok(ConsoleMode::Write),
         _ => Err(setting.refused("use off, read or write")),
     }
 }

@@ -1,18 +1,17 @@
 //! The settings that change while a managed member runs. The operator writes them into the `dynamicConfigFile`.
 
 use std::num::NonZeroU32;
-use std::path::Path;
 
 use tracing_subscriber::EnvFilter;
 
-use super::settings::Settings;
-use super::zoo_cfg::read_limit;
-use super::{Config, ConfigError, read_text};
-use crate::config::whitelist::Whitelist;
+use crate::settings::Settings;
+use crate::whitelist::Whitelist;
+use crate::zoo_cfg::read_limit;
+use crate::{Config, ConfigError};
 
 /// The settings that change without a restart. Each field has the meaning of the same field in [`Config`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Live {
+pub struct Live {
     pub log_filter: Option<String>,
     pub max_client_cnxns: Option<NonZeroU32>,
     pub four_letter_words: Whitelist,
@@ -24,17 +23,7 @@ impl Live {
         Self { log_filter, max_client_cnxns, four_letter_words }
     }
 
-    /// Reads the file again. A missing key gets its default.
-    pub fn read(file: &Path, config: &Config) -> Result<Self, ConfigError> {
-        let mut settings = Settings::new(&[]);
-        settings.add_file(file, &read_text(file)?);
-        Self::take(&mut settings, &config.client_options)
-    }
-
-    pub(super) fn take(
-        settings: &mut Settings,
-        options: &zke_front::options::Options,
-    ) -> Result<Self, ConfigError> {
+    pub fn take(settings: &mut Settings, options: &crate::options::Options) -> Result<Self, ConfigError> {
         let words = settings.take("4lw.commands.whitelist");
         let words = words.map_or_else(Whitelist::default, |setting| Whitelist::parse(&setting.value));
         Ok(Self {

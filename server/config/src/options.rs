@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use zke_wire::keeper::Dialect;
 
-use crate::admission::limits::Limits;
-use crate::admission::throttle::ConnectionThrottle;
-use crate::auth::secret::Secret;
+use crate::limits::Limits;
+use crate::secret::Secret;
 
 /// The settings of client connections. They have the same names and meanings as in the daemon's configuration.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,4 +56,22 @@ pub struct SaslOptions {
     pub super_password: Option<Secret>,
     /// Whether a client that fails to authenticate stays connected, without a new identity.
     pub failed_clients_stay: bool,
+}
+
+/// The limit on the rate of new connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConnectionThrottle {
+    /// `connection_throttle_tokens`.
+    pub tokens_max: NonZeroU32,
+    /// `connection_throttle_fill_count`: this many tokens are added in each `fill_time_ms`.
+    pub fill_count: u32,
+    pub fill_time_ms: NonZeroU32,
+}
+
+/// Whether a scheme is enabled. ZooKeeper's default is `On`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Switch {
+    #[default]
+    On,
+    Off,
 }

@@ -2,8 +2,7 @@
 
 use std::str::Chars;
 
-use super::secrecy::{KeyFilter, is_secret};
-use crate::files::text_file::{self, is_space};
+use crate::secrecy::{KeyFilter, is_secret};
 
 /// One `key=value` of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +19,7 @@ pub struct Property {
 pub fn parse(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();
     let mut filter = KeyFilter::default();
-    let mut lines = text_file::lines(text).enumerate();
+    let mut lines = lines(text).enumerate();
     while let Some((index, line)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with(['#', '!']) {
@@ -39,6 +38,16 @@ pub fn parse(text: &str) -> Vec<Property> {
         properties.push(Property { line: index + 1, key, value });
     }
     properties
+}
+
+/// Splits a text at each LF, CRLF and CR, as Java does.
+pub fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().flat_map(|line| line.split('\r'))
+}
+
+/// Whether `c` is white space in Unicode or in Java, which includes the control characters.
+pub fn is_space(c: char) -> bool {
+    c <= ' ' || c.is_whitespace()
 }
 
 /// Returns whether the next line belongs to this one. In an even number of backslashes, each pair is one escaped

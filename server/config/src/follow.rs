@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use zke_wire::{Address, Host, parse_port};
 
-use super::settings::{Setting, Settings};
-use super::{ConfigError, HostNames, QuorumTls, Store, Tls};
+use crate::settings::{Setting, Settings};
+use crate::{ConfigError, HostNames, QuorumTls, Store, Tls};
 
-pub(crate) const KEY: &str = "zke.follow";
+pub const KEY: &str = "zke.follow";
 const CLIENT_PORT: u16 = 2181;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -26,7 +26,7 @@ pub struct OldServer {
 }
 
 impl Followed {
-    pub(super) fn take(settings: &mut Settings) -> Result<Option<Self>, ConfigError> {
+    pub(crate) fn take(settings: &mut Settings) -> Result<Option<Self>, ConfigError> {
         let Some(setting) = settings.take(KEY) else { return Ok(None) };
         let servers: Option<Vec<_>> =
             setting.value.split(',').map(|text| OldServer::parse(text.trim())).collect();
