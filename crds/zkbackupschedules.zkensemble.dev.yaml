@@ -113,14 +113,14 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                       rule: >-
                         self != '' &&
-                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                     - message: >-
                         keepWithin must be at least 1s, for example 168h; leave it out to keep backups
                         whatever their age
-                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 4166 : duration(self) >= duration('1s') && duration(self) <= duration('99999h'))"
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 1000 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 359996400000 : duration(self) >= duration('1s') && duration(self) <= duration('99999h'))"
                   whenDeleted:
                     default: Retain
                     description: |-
@@ -432,12 +432,12 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                       rule: >-
                         self != '' &&
-                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                     - message: verify.interval must be at least 10s, for example 1d
-                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 4166 : duration(self) >= duration('10s') && duration(self) <= duration('99999h'))"
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 10000 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 359996400000 : duration(self) >= duration('10s') && duration(self) <= duration('99999h'))"
                 type: object
             required:
             - ensembleRef
@@ -812,10 +812,10 @@ spec:
                       nullable: true
                       type: string
                       x-kubernetes-validations:
-                      - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                      - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                         rule: >-
                           self != '' &&
-                          self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                          self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                     replacedTime:
                       description: Time at which these settings were replaced. Absent for the present settings.
                       format: date-time

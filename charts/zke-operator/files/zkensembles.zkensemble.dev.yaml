@@ -747,12 +747,12 @@ spec:
                         maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                           rule: >-
                             self != '' &&
-                            self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                            self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                         - message: "interval must be from 1s to 1m, for example 30s: the alerts need a sample every minute"
-                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 0 : duration(self) >= duration('1s') && duration(self) <= duration('1m'))"
+                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 1000 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 60000 : duration(self) >= duration('1s') && duration(self) <= duration('1m'))"
                       labels:
                         additionalProperties:
                           maxLength: 63
@@ -1026,12 +1026,12 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                       rule: >-
                         self != '' &&
-                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                     - message: nodeLostAfter must be at least 10s, for example 30m
-                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 4166 : duration(self) >= duration('10s') && duration(self) <= duration('99999h'))"
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 10000 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 359996400000 : duration(self) >= duration('10s') && duration(self) <= duration('99999h'))"
                   type:
                     default: Automatic
                     description: |-
@@ -1451,23 +1451,23 @@ spec:
                         maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                           rule: >-
                             self != '' &&
-                            self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                            self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                         - message: a session timeout must be from 1ms to 596h, for example 40s
-                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 24 : duration(self) >= duration('1ms') && duration(self) <= duration('596h'))"
+                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 1 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 2145600000 : duration(self) >= duration('1ms') && duration(self) <= duration('596h'))"
                       minTimeout:
                         description: Minimum session timeout. Defaults to 2 ticks.
                         maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                           rule: >-
                             self != '' &&
-                            self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                            self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                         - message: a session timeout must be from 1ms to 596h, for example 40s
-                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 24 : duration(self) >= duration('1ms') && duration(self) <= duration('596h'))"
+                          rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 1 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 2145600000 : duration(self) >= duration('1ms') && duration(self) <= duration('596h'))"
                     type: object
                   tickTime:
                     default: 2s
@@ -1475,18 +1475,18 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                       rule: >-
                         self != '' &&
-                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                     - message: tickTime must be from 1ms to 29h, for example 2s
-                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 1 : duration(self) >= duration('1ms') && duration(self) <= duration('29h'))"
+                      rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 1 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 104400000 : duration(self) >= duration('1ms') && duration(self) <= duration('29h'))"
                 type: object
                 x-kubernetes-validations:
                 - message: >-
                     session.minTimeout must not be above session.maxTimeout; if one of them is
                     absent, it is 2 or 20 times tickTime
-                  rule: "!(self.tickTime != '' && self.tickTime.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$') && (!has(self.session.minTimeout) || self.session.minTimeout != '' && self.session.minTimeout.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) && (!has(self.session.maxTimeout) || self.session.maxTimeout != '' && self.session.maxTimeout.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$'))) || (has(self.session.minTimeout) ? duration(self.session.minTimeout.replace('d', 'h')).getMilliseconds() * (self.session.minTimeout.endsWith('d') ? 24 : 1) : 2 * duration(self.tickTime.replace('d', 'h')).getMilliseconds() * (self.tickTime.endsWith('d') ? 24 : 1)) <= (has(self.session.maxTimeout) ? duration(self.session.maxTimeout.replace('d', 'h')).getMilliseconds() * (self.session.maxTimeout.endsWith('d') ? 24 : 1) : 20 * duration(self.tickTime.replace('d', 'h')).getMilliseconds() * (self.tickTime.endsWith('d') ? 24 : 1))"
+                  rule: "!(self.tickTime != '' && self.tickTime.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$') && (!has(self.session.minTimeout) || self.session.minTimeout != '' && self.session.minTimeout.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) && (!has(self.session.maxTimeout) || self.session.maxTimeout != '' && self.session.maxTimeout.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$'))) || (has(self.session.minTimeout) ? (duration(self.session.minTimeout.replace('d', 'h')).getMilliseconds() + (self.session.minTimeout.contains('d') ? int(self.session.minTimeout.split('d')[0]) : 0) * 82800000) : 2 * (duration(self.tickTime.replace('d', 'h')).getMilliseconds() + (self.tickTime.contains('d') ? int(self.tickTime.split('d')[0]) : 0) * 82800000)) <= (has(self.session.maxTimeout) ? (duration(self.session.maxTimeout.replace('d', 'h')).getMilliseconds() + (self.session.maxTimeout.contains('d') ? int(self.session.maxTimeout.split('d')[0]) : 0) * 82800000) : 20 * (duration(self.tickTime.replace('d', 'h')).getMilliseconds() + (self.tickTime.contains('d') ? int(self.tickTime.split('d')[0]) : 0) * 82800000))"
                 - message: "a key of extraConfig is also set by tickTime, session, limits or fourLetterWords: remove one of the two"
                   rule: "!has(self.extraConfig) || !('tickTime' in self.extraConfig && self.tickTime != '2s' || 'minSessionTimeout' in self.extraConfig && has(self.session.minTimeout) || 'maxSessionTimeout' in self.extraConfig && has(self.session.maxTimeout) || 'jute.maxbuffer' in self.extraConfig && has(self.limits.maxRequestBytes) || 'maxClientCnxns' in self.extraConfig && self.limits.maxClientConnections != 60 || '4lw.commands.whitelist' in self.extraConfig && self.fourLetterWords != ['ruok', 'srvr', 'mntr', 'stat'])"
               services:
@@ -1881,10 +1881,10 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                       rule: >-
                         self != '' &&
-                        self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                        self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                   maintenanceWindows:
                     description: |-
                       Time windows in which healthy members may restart. When empty, they may restart at any time. A change of the
@@ -1896,12 +1896,12 @@ spec:
                           maxLength: 20
                           type: string
                           x-kubernetes-validations:
-                          - message: must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d
+                          - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
                             rule: >-
                               self != '' &&
-                              self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')
+                              self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
                           - message: the duration of a window must be from 5m to 168h, for example 2h
-                            rule: "!(self != '' && self.matches('^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$')) || (self.endsWith('d') ? int(self.replace('d', '')) >= 1 && int(self.replace('d', '')) <= 7 : duration(self) >= duration('5m') && duration(self) <= duration('168h'))"
+                            rule: "!(self != '' && self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')) || (self.contains('d') ? (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) >= 300000 && (duration(self.replace('d', 'h')).getMilliseconds() + (self.contains('d') ? int(self.split('d')[0]) : 0) * 82800000) <= 604800000 : duration(self) >= duration('5m') && duration(self) <= duration('168h'))"
                         schedule:
                           description: "Start of the window in cron format, as in a CronJob: \"0 3 * * 6\" is Saturday at 03:00."
                           maxLength: 120
@@ -2223,6 +2223,17 @@ spec:
                   serverNotAfter:
                     description: Expiry time of the certificate that members present to clients.
                     format: date-time
+                    nullable: true
+                    type: string
+                  tlsMode:
+                    description: >-
+                      The last value of tls.client.mode with which all members have run. The Secrets
+                      of ZkUsers follow it.
+                    enum:
+                    - Disabled
+                    - Optional
+                    - Required
+                    - null
                     nullable: true
                     type: string
                   waitingFor:

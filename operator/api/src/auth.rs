@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::SecretRef;
+use crate::{SecretRef, TlsMode};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
@@ -104,4 +104,7 @@ pub struct AccessStatus {
     /// Expiry time of the certificate that members present to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_not_after: Option<Time>,
+    /// The last value of tls.client.mode with which all members have run. The Secrets of ZkUsers follow it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls_mode: Option<TlsMode>,
 }

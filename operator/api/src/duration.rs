@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 
 use crate::Quantity;
 
-/// A whole number of milliseconds, written `500ms`, `1.5s`, `1h30m` or `7d`.
+/// A whole number of milliseconds, written `500ms`, `1.5s`, `7d` or `1d12h`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Duration {
     ms: u64,
 }
 
-/// The pattern allows less than 100 years, because the API server computes in nanoseconds, and 64 bits of them are 292
+/// The pattern allows less than 125 years, because the API server computes in nanoseconds, and 64 bits of them are 292
 /// years. Three decimals always give whole milliseconds.
-const PATTERN: &str = "^([0-9]{1,4}d|([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?)$";
-const SPELLING: &str = "must be a duration such as 500ms, 1.5s, 5m, 1h30m or 7d";
+const PATTERN: &str = "^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$";
+const SPELLING: &str = "must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h";
 const DAY_MS: u64 = 86_400_000;
 
 impl Duration {
@@ -56,10 +56,10 @@ impl Duration {
 /// Returns the schema of a field for durations from `least` to `most`.
 pub(crate) fn schema_between(least: &str, most: &str, message: &str) -> Schema {
     let ms = |bound| Duration::parse(bound).expect("a bound is a duration").ms;
-    let (days_min, days_max) = (ms(least).div_ceil(DAY_MS), ms(most) / DAY_MS);
-    let (is_one, days) = (validation_rule("self"), "int(self.replace('d', ''))");
+    let (is_one, own) = (validation_rule("self"), ms_expression("self"));
+    let (least_ms, most_ms) = (ms(least), ms(most));
     let rule = format!(
-        "!({is_one}) || (self.endsWith('d') ? {days} >= {days_min} && {days} <= {days_max} \
+        "!({is_one}) || (self.contains('d') ? {own} >= {least_ms} && {own} <= {most_ms} \
          : duration(self) >= duration('{least}') && duration(self) <= duration('{most}'))"
     );
     schema(Some(json!({"rule": rule, "message": message})))
@@ -70,9 +70,11 @@ pub(crate) fn validation_rule(field: &str) -> String {
     format!("{field} != '' && {field}.matches('{PATTERN}')")
 }
 
-/// Returns an expression for the milliseconds of a valid duration. CEL has no unit for days.
+/// Returns an expression for the milliseconds of a valid duration. CEL has no unit for days, so each is read as one
+/// hour, and the other 23 are added.
 pub(crate) fn ms_expression(field: &str) -> String {
-    format!("duration({field}.replace('d', 'h')).getMilliseconds() * ({field}.endsWith('d') ? 24 : 1)")
+    let days = format!("({field}.contains('d') ? int({field}.split('d')[0]) : 0)");
+    format!("(duration({field}.replace('d', 'h')).getMilliseconds() + {days} * {})", DAY_MS / 24 * 23)
 }
 
 fn schema(range: Option<Value>) -> Schema {
@@ -140,7 +142,9 @@ mod tests {
 
     #[test]
     fn days_fractions_and_several_units_are_read() {
-        for (text, same) in [("7d", "168h"), ("1.5s", "1500ms"), ("1h30m0s", "90m"), ("0.25h", "15m")] {
+        for (text, same) in
+            [("7d", "168h"), ("1d12h", "36h"), ("1.5s", "1500ms"), ("1h30m0s", "90m"), ("0.25h", "15m")]
+        {
             assert_eq!(Duration::parse(text).unwrap().to_string(), same);
         }
     }

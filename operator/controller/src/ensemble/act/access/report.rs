@@ -35,7 +35,7 @@ impl Report {
         let server = ensemble.client_tls().and(files.server.as_ref());
         let server_not_after =
             server.and_then(|server| not_after(server.pair.certificate.as_bytes())).map(Time);
-        Self { status: AccessStatus { revision, waiting_for, server_not_after }, problems }
+        Self { status: AccessStatus { revision, waiting_for, server_not_after, tls_mode: None }, problems }
     }
 
     pub fn has_certificate(&self) -> bool {
