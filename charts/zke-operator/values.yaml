@@ -1,10 +1,14 @@
 # Only one replica is active. A second one takes over within lease.durationSeconds if the first one fails.
 replicas: 1
 
+# Replaces the name of the chart in the names of objects and in the label app.kubernetes.io/name. A Deployment's selector
+# cannot change: if you change this value and the Deployment keeps its name, delete the Deployment first.
+nameOverride: ""
 # Names the objects of this chart instead of the release.
 fullnameOverride: ""
 # Added to the pods and to all objects except the CRDs.
 commonLabels: {}
+commonAnnotations: {}
 
 # A parent chart shares these with the chart zke.
 global:
@@ -45,6 +49,8 @@ rbac:
   # Add the custom resources to Kubernetes' roles: view reads all, edit also writes ZkEnsembles, and admin writes all.
   # A release with watchNamespaces and without CRDs leaves this to the release that has the CRDs.
   aggregate: true
+  # Let the operator check that a new pod would be admitted before it stops a member. A dry run needs the right to create pods.
+  checkPods: true
 
 # If the API server needs more than two seconds for a call, raise durationSeconds and renewDeadlineSeconds.
 lease:
@@ -66,6 +72,10 @@ networkPolicy:
   metricsFrom: []
 
 serviceAccount:
+  # false: use an existing account.
+  create: true
+  # The name of the Deployment when empty.
+  name: ""
   annotations: {}
 
 # The memory grows with the number of ensembles and ZkBackups. The limit is meant for 300 ensembles with 30 backups each.

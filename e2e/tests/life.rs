@@ -9,6 +9,7 @@ mod previous;
 mod recovery;
 mod release;
 mod replace;
+mod tenant;
 mod upgrade;
 mod volumes;
 

@@ -46,7 +46,7 @@ const RULES: [(&str, Rules); 7] = [
     ("operator/controller/src/main.rs", Rules {
         layers: &[
             "error text", "kubernetes", "runtime model", "certificates", "access", "pod", "job",
-            "ensemble backup schedule recovery restore user pravega", "args", "run",
+            "ensemble backup schedule recovery restore user pravega namespace test_pod", "args", "run",
         ],
         exceptions: &[],
     }),

@@ -1,15 +1,35 @@
-{{/* The name of the Lease ignores fullnameOverride, so that a renamed operator waits until the old one has stopped. */}}
-{{- define "zke-operator.lease" -}}
-{{- if contains .Chart.Name .Release.Name }}{{ .Release.Name | trunc 63 | trimSuffix "-" }}
-{{- else }}{{ printf "%s-%s" .Release.Name .Chart.Name | trunc 63 | trimSuffix "-" }}{{ end }}
+{{- define "zke-operator.name" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
 {{- end }}
 
+{{/* Arguments: the name of the release, the name of the chart. */}}
+{{- define "zke-operator.joined" -}}
+{{ contains (last .) (first .) | ternary (first .) (join "-" .) | trunc 63 | trimSuffix "-" }}
+{{- end }}
+
+{{/* The name of the Lease ignores both overrides, so that a renamed operator waits until the old one has stopped. */}}
+{{- define "zke-operator.lease" -}}
+{{ include "zke-operator.joined" (list .Release.Name .Chart.Name) }}
+{{- end }}
+
+{{/* 55 characters leave room for the suffix of the Service. */}}
 {{- define "zke-operator.fullname" -}}
-{{ .Values.fullnameOverride | default (include "zke-operator.lease" .) }}
+{{ .Values.fullnameOverride | default (include "zke-operator.joined" (list .Release.Name (include "zke-operator.name" .))) | trunc 55 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "zke-operator.serviceAccount" -}}
+{{ .Values.serviceAccount.name | default (include "zke-operator.fullname" .) | quote }}
+{{- end }}
+
+{{/* The field annotations of an object, or nothing. Arguments: the root, more annotations. */}}
+{{- define "zke-operator.annotations" -}}
+{{- with merge dict (last . | default dict) ((first .).Values.commonAnnotations | default dict) }}
+  annotations: {{- toYaml . | nindent 4 }}
+{{- end }}
 {{- end }}
 
 {{- define "zke-operator.selector" -}}
-app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/name: {{ include "zke-operator.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
@@ -118,6 +138,21 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]
+{{- if .Values.watchNamespaces }}
+# The deletion of the namespace also deletes this Role, so the operator must remove its finalizers first.
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [watch]
+{{- end }}
+{{- if ne (toString (.Values.rbac).checkPods) "false" }}
+# Before a member stops, the operator creates its next pod in a dry run, and checks the quotas.
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [create]
+- apiGroups: [""]
+  resources: [resourcequotas, limitranges]
+  verbs: [list]
+{{- end }}
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch]

@@ -6,6 +6,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 spec:
   replicas: {{ $values.replicas }}
   selector:
@@ -13,11 +14,11 @@ spec:
   template:
     metadata:
       labels: {{- include "zke-operator.labelsWith" (list . $values.podLabels) | nindent 8 }}
-      {{- with $values.podAnnotations }}
+      {{- with merge dict ($values.podAnnotations | default dict) ($values.commonAnnotations | default dict) }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ include "zke-operator.serviceAccount" . }}
       {{- with include "zke-operator.pullSecrets" . }}
       imagePullSecrets: {{ . }}
       {{- end }}
@@ -35,7 +36,7 @@ spec:
         command: [zke-operator]
         args:
         - --http-address=0.0.0.0:8080
-        - --app-name={{ .Chart.Name }}
+        - --app-name={{ include "zke-operator.name" . }}
         - --lease-name={{ include "zke-operator.lease" . }}
         - --lease-duration-seconds={{ $values.lease.durationSeconds }}
         - --renew-deadline-seconds={{ $values.lease.renewDeadlineSeconds }}

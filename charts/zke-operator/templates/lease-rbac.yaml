@@ -5,6 +5,7 @@ metadata:
   name: {{ $name }}-lease
   namespace: {{ .Release.Namespace }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 rules:
 # A rule cannot limit a create to one name, because the object has no name yet.
 - apiGroups: [coordination.k8s.io]
@@ -21,11 +22,12 @@ metadata:
   name: {{ $name }}-lease
   namespace: {{ .Release.Namespace }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: {{ $name }}-lease
 subjects:
 - kind: ServiceAccount
-  name: {{ $name }}
+  name: {{ include "zke-operator.serviceAccount" $ }}
   namespace: {{ .Release.Namespace }}

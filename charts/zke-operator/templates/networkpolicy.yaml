@@ -11,6 +11,7 @@ metadata:
   name: {{ include "zke-operator.fullname" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 spec:
   podSelector:
     matchLabels: {{- include "zke-operator.selector" . | nindent 6 }}

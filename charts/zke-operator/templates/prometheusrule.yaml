@@ -29,6 +29,7 @@ metadata:
   name: {{ include "zke-operator.fullname" $ }}
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "zke-operator.labelsWith" (list $ .labels) | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 spec:
   groups:
   - name: {{ $group.name }}

@@ -8,6 +8,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels: {{- include "zke-operator.labels" $ | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 rules: {{- include "zke-operator.rules" $ | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -16,13 +17,14 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels: {{- include "zke-operator.labels" $ | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: {{ $name }}
 subjects:
 - kind: ServiceAccount
-  name: {{ $name }}
+  name: {{ include "zke-operator.serviceAccount" $ }}
   namespace: {{ $.Release.Namespace }}
 {{- end }}
 {{- else }}
@@ -31,6 +33,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 rules: {{- include "zke-operator.rules" . | nindent 2 }}
   # To find the zones of members. To replace a member: find out whether its node is lost and the new class exists, and keep its old volume.
   - apiGroups: [""]
@@ -48,12 +51,13 @@ kind: ClusterRoleBinding
 metadata:
   name: {{ $name }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: {{ $name }}
 subjects:
 - kind: ServiceAccount
-  name: {{ $name }}
+  name: {{ include "zke-operator.serviceAccount" $ }}
   namespace: {{ .Release.Namespace }}
 {{- end }}

@@ -1,9 +1,9 @@
+{{- if ne (toString .Values.serviceAccount.create) "false" }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "zke-operator.fullname" . }}
+  name: {{ include "zke-operator.serviceAccount" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "zke-operator.labels" . | nindent 4 }}
-  {{- with .Values.serviceAccount.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "zke-operator.annotations" (list . .Values.serviceAccount.annotations) }}
+{{- end }}

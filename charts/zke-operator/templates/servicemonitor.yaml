@@ -5,6 +5,7 @@ metadata:
   name: {{ include "zke-operator.fullname" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "zke-operator.labelsWith" (list . .Values.serviceMonitor.labels) | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 spec:
   selector:
     matchLabels: {{- include "zke-operator.selector" . | nindent 6 }}

@@ -6,9 +6,11 @@ metadata:
   name: {{ $name }}-test
   namespace: {{ .Release.Namespace }}
   labels: {{- include "zke-operator.labelsWith" (list . (dict "app.kubernetes.io/name" "zke-operator-test")) | nindent 4 }}
-  annotations: {helm.sh/hook: test}
+  {{- include "zke-operator.annotations" (list . (dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded")) }}
 spec:
   restartPolicy: Never
+  {{- /* The account may have the pull secrets. */}}
+  serviceAccountName: {{ include "zke-operator.serviceAccount" . }}
   automountServiceAccountToken: false
   {{- with include "zke-operator.pullSecrets" . }}
   imagePullSecrets: {{ . }}

@@ -13,6 +13,7 @@ kind: ClusterRole
 metadata:
   name: {{ include "zke-operator.fullname" $ }}-{{ $role }}
   labels: {{- include "zke-operator.labelsWith" (list $ (dict (print "rbac.authorization.k8s.io/aggregate-to-" $role) "true")) | nindent 4 }}
+  {{- include "zke-operator.annotations" (list $ dict) }}
 rules:
 - apiGroups: [zkensemble.dev]
   resources: {{ first $rule | toJson }}

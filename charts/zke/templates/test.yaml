@@ -3,14 +3,19 @@
 {{- $spec := (include "zke.translation" . | fromJson).spec }}
 {{- $image := $spec.image | default dict }}
 {{- $name := include "zke.fullname" . }}
-{{- $metadata := include "zke.metadata" (list . (print $name "-test") (dict "helm.sh/hook" "test")) | fromYaml }}
+{{- $metadata := include "zke.metadata" (list . (print $name "-test") (dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded")) | fromYaml }}
 {{- if eq (toString $values.networkPolicy.allowExternal) "false" }}{{ $_ := set $metadata.labels (print $name "-client") "true" }}{{ end }}
 {{- $_ := merge $metadata.labels ((.Values.test).podLabels | default dict) }}
+{{- $ensemble := include "zke.ensemble" . }}
+{{- $_ := set $metadata.labels "zkensemble.dev/ensemble" $ensemble }}
+{{- /* Only the operator has its default registry. It sets the image, and adds its pull secrets to the ensemble's account. */}}
+{{- if not $image.repository }}{{ $_ := set $metadata.labels "zkensemble.dev/image-of" $ensemble }}{{ end }}
 apiVersion: v1
 kind: Pod
 metadata: {{- toYaml $metadata | nindent 2 }}
 spec:
   restartPolicy: Never
+  serviceAccountName: {{ (($spec.podTemplate).spec).serviceAccountName | default $ensemble | quote }}
   automountServiceAccountToken: false
   imagePullSecrets: {{ $image.pullSecrets | default list | toJson }}
   {{- range $field, $value := pick ($spec.scheduling | default dict) "nodeSelector" "tolerations" }}
@@ -19,6 +24,9 @@ spec:
   containers:
   - name: test
     image: "{{ $image.repository | default "ghcr.io/zkensemble/zkd" }}{{ with $image.digest }}@{{ . }}{{ else }}:{{ $image.tag | default $spec.version }}{{ end }}"
+    {{- with $image.pullPolicy }}
+    imagePullPolicy: {{ . }}
+    {{- end }}
     command:
     - zkd
     - reach

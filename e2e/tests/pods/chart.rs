@@ -164,13 +164,11 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     let ensembles =
         releases.map(|(release, _)| Ensemble::existing(&scenario, &format!("{release}-zookeeper")));
     ensembles.iter().try_for_each(Ensemble::wait_until_ready)?;
-    for (release, expected) in
-        [("bitnami kafka", "Mode: "), ("zke-system zke-operator", "accepts connections")]
-    {
-        let said = typed(&scenario, &format!("helm test --logs --namespace {release}"))?;
-        ensure!(said.contains(expected), "{said}");
+    for (namespace, release) in [("bitnami", "kafka"), ("zke-system", "zke-operator")] {
+        let said = typed(&scenario, &format!("helm test --namespace {namespace} {release}"))?;
+        let pods = scenario.kubectl.run(&format!("get pods --namespace {namespace} --output name"))?;
+        ensure!(said.contains("Succeeded") && !pods.contains("-test"), "{said}{pods}");
     }
-    scenario.kubectl.run("delete pod zke-operator-test --namespace zke-system")?;
     let upgrade = |values: &str| {
         let helm = "helm upgrade --namespace bitnami --dry-run=server --reuse-values";
         typed(&scenario, &format!("{helm} --set {values} kafka charts/zke"))

@@ -37,6 +37,16 @@ fn the_usual_values_reach_the_pod_of_the_operator() -> Result<()> {
             "/metadata/labels/app.kubernetes.io~1name",
             json!("zke-operator"),
         ),
+        ("nameOverride=other", "/spec/serviceAccountName", json!("zke-operator-other")),
+        ("nameOverride=other", "/metadata/labels/app.kubernetes.io~1name", json!("other")),
+        ("nameOverride=other", "/spec/containers/0/args/1", json!("--app-name=other")),
+        ("nameOverride=other", "/spec/containers/0/args/2", json!("--lease-name=zke-operator")),
+        ("serviceAccount.name=own", "/spec/serviceAccountName", json!("own")),
+        (
+            "commonAnnotations.a=x,commonAnnotations.b=x,podAnnotations.b=z",
+            "/metadata/annotations",
+            json!({"a": "x", "b": "z"}),
+        ),
         ("fullnameOverride=other", "/spec/serviceAccountName", json!("other")),
         ("fullnameOverride=other", "/spec/containers/0/args/2", json!("--lease-name=zke-operator")),
         (
@@ -88,6 +98,24 @@ fn the_roles_of_kubernetes_cover_every_kind() -> Result<()> {
     for values in ["rbac.aggregate=false", "watchNamespaces={a},crds.enabled=false"] {
         let objects = typed(&scenario, &format!("{TEMPLATE} --set '{values}'"))?;
         ensure!(!objects.contains("aggregate-to"), "{values}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn every_object_has_the_common_annotations_and_the_chosen_account() -> Result<()> {
+    let scenario = Scenario::open("operator-objects")?;
+    let values = "crds.enabled=false,commonAnnotations.team=a,serviceAccount.name=own,dashboard.enabled=true,\
+                  serviceMonitor.enabled=true,prometheusRule.enabled=true,prometheusRule.alerts.ZkeMemberDown.for=1d12h";
+    for more in ["", ",watchNamespaces={a}"] {
+        for text in typed(&scenario, &format!("{TEMPLATE} --set '{values}{more}'"))?.split("\n---\n") {
+            let object: Value = serde_saphyr::from_str(text)?;
+            assert_eq!(object["metadata"]["annotations"]["team"], "a", "{text}");
+            let place =
+                if object["kind"] == "ServiceAccount" { "/metadata/name" } else { "/subjects/0/name" };
+            assert!(object.pointer(place).is_none_or(|name| name == "own"), "{text}");
+        }
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ mod error;
 mod job;
 mod kubernetes;
 mod model;
+mod namespace;
 mod pod;
 mod pravega;
 mod recovery;
@@ -19,6 +20,7 @@ mod restore;
 mod run;
 mod runtime;
 mod schedule;
+mod test_pod;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -21,7 +21,7 @@ use crate::runtime::http::{Readiness, bind, router};
 use crate::runtime::lease::{Candidate, LeaseValidity};
 use crate::runtime::metrics::Metrics;
 use crate::runtime::watches::Watches;
-use crate::{backup, ensemble, pravega, recovery, restore, schedule, user};
+use crate::{backup, ensemble, namespace, pravega, recovery, restore, schedule, test_pod, user};
 
 /// Runs until a signal is received. Only the lease uses `lease_runtime`.
 pub async fn run(args: Args, lease_runtime: &Handle) -> anyhow::Result<()> {
@@ -132,6 +132,8 @@ async fn watch(args: &Args, clients: &Clients, metrics: &Metrics, memory: &Arc<M
         user::watch(&namespaces, &context),
         recovery::watch(&namespaces, &context),
         restore::watch(&namespaces, &context),
+        namespace::watch(&args.watch_namespaces, &context),
+        test_pod::watch(&namespaces, &context),
         pravega::watch(if args.pravega { &namespaces } else { &[] }, &context),
     );
 }

@@ -4,6 +4,7 @@
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ObjectMeta, Patch};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
@@ -27,9 +28,11 @@ pub fn has<K: Resource>(object: &K, finalizer: &str) -> bool {
     object.finalizers().iter().any(|known| known == finalizer)
 }
 
-/// Adds the finalizer if it is missing. Returns the metadata after that.
+/// Adds the finalizer if it is missing, unless the namespace is being deleted. Returns the metadata after that.
 pub async fn add<K: Finalized>(client: &Client, object: &K, finalizer: &str) -> Result<ObjectMeta, Error> {
-    if has(object, finalizer) {
+    if has(object, finalizer)
+        || is_ending(client, &object.namespace().unwrap_or_default()).await.unwrap_or(false)
+    {
         return Ok(object.meta().clone());
     }
     let mut finalizers = object.finalizers().to_vec();
@@ -42,6 +45,12 @@ pub async fn remove<K: Finalized>(client: &Client, object: &K, finalizer: &str) 
     let mut finalizers = object.finalizers().to_vec();
     finalizers.retain(|known| known != finalizer);
     write(client, object, finalizers).await
+}
+
+/// Whether the namespace is being deleted.
+pub async fn is_ending(client: &Client, namespace: &str) -> kube::Result<bool> {
+    let found = Api::<Namespace>::all(client.clone()).get_metadata(namespace).await?;
+    Ok(found.metadata.deletion_timestamp.is_some())
 }
 
 async fn write<K: Finalized>(

@@ -1,13 +1,16 @@
 //! Applies the objects that need no step of the plan, because they change no pod and no member.
 
-use kube::Client;
+use k8s_openapi::api::core::v1::{LocalObjectReference, ServiceAccount};
+use kube::api::Patch;
+use kube::{Api, Client, ResourceExt};
+use serde_json::json;
 
 use crate::ensemble::act::live_settings;
 use crate::ensemble::build::{config_map, controller_revision, discovery, service_account, services};
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::{Revisions, StoredTemplate, WantedTemplate};
 use crate::error::Error;
-use crate::kubernetes::apply::delete;
+use crate::kubernetes::apply::{delete, patch_params};
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::complete;
 use crate::model::ownership::{apply, is_owned};
@@ -28,15 +31,14 @@ pub async fn apply_passive(
     // Unused templates are deleted first, so that their number stays small even if a later call fails.
     delete_unused_templates(client, ensemble, template, revisions, observation).await?;
     let live = live_settings::publish(client, ensemble, observation).await;
-    let account = service_account::service_account(ensemble);
     let headless = services::headless(ensemble, observation);
     // The calls run together, so that a refusal of one object does not stop the others.
     let (account, templates, headless) = tokio::join!(
-        apply(client, ensemble, &account),
+        apply_account(client, ensemble),
         apply_templates(client, ensemble, template, revisions),
         apply(client, ensemble, &headless),
     );
-    templates.and(live).and(account.map(drop)).and(headless.map(drop))
+    templates.and(live).and(account).and(headless.map(drop))
 }
 
 /// Applies the objects that only clients need, unless the ensemble is suspended.
@@ -53,6 +55,29 @@ pub async fn apply_for_clients(
     let (service, discovery) =
         tokio::join!(apply(client, ensemble, &service), apply(client, ensemble, &discovery));
     service.and(discovery).map(drop)
+}
+
+/// Applies the ServiceAccount, and adds the operator's default pull secrets for the pod of `helm test`. An apply would
+/// remove the pull secrets of others, such as OpenShift's.
+async fn apply_account(client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
+    let account = apply(client, ensemble, &service_account::service_account(ensemble)).await?;
+    let known = account.image_pull_secrets.as_deref().unwrap_or_default();
+    let defaults = ensemble.status.default_image.iter().flat_map(|image| &image.pull_secrets);
+    let missing: Vec<_> = defaults
+        .map(|name| LocalObjectReference { name: name.clone() })
+        .filter(|secret| !known.contains(secret))
+        .collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let secrets = [known, &missing].concat();
+    let patch =
+        json!({"metadata": {"resourceVersion": account.resource_version()}, "imagePullSecrets": secrets});
+    let api: Api<ServiceAccount> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    if let Err(error) = api.patch_metadata(&account.name_any(), &patch_params(), &Patch::Merge(patch)).await {
+        tracing::debug!(%error, "cannot add pull secrets to a ServiceAccount: only helm test needs them");
+    }
+    Ok(())
 }
 
 /// Stores the pod templates in use, each with its configuration. They never change, so they are applied only when they
