@@ -1,6 +1,7 @@
 //! Tests the ways to start and to customise members: the chart for one ensemble, a compose file, and the pod template.
 
 mod chart;
+mod checks;
 mod compose;
 mod examples;
 mod operator_chart;

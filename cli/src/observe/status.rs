@@ -234,6 +234,7 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
         message(condition::OPERATOR_CONFLICT, "True"),
         message(condition::MAJORITY_COLOCATED, "True"),
         message(condition::LOW_ON_SPACE, "True"),
+        message(condition::SETTING_IN_DOUBT, "True"),
     ];
     Operator {
         operation: status.operation.as_ref().map(|operation| operation.type_.clone()),

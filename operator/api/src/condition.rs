@@ -25,6 +25,8 @@ pub const BACKUP_HEALTHY: &str = "BackupHealthy";
 pub const MONITORED: &str = "Monitored";
 /// The members use the users and certificates that the spec names. Exists only with `spec.auth` or client TLS.
 pub const ACCESS_READY: &str = "AccessReady";
+/// The rules of the operator's version refuse a setting that the members may accept. Absent when false.
+pub const SETTING_IN_DOUBT: &str = "SettingInDoubt";
 /// Another release of the operator manages the same ensemble.
 pub const OPERATOR_CONFLICT: &str = "OperatorConflict";
 /// One node, or one zone of several, holds a majority of the members.

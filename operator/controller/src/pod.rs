@@ -7,6 +7,7 @@ mod kerberos;
 pub mod live;
 pub mod overlay;
 pub mod pod_template;
+pub mod settings_check;
 pub mod spec_digest;
 pub mod zoo_cfg;
 

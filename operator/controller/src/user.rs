@@ -18,7 +18,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{Authentication, ZkEnsemble, ZkUser, ZkUserStatus, condition};
 
 use crate::access::files::Files;
-use crate::access::users::{CALLS_AT_A_TIME, Credential, metadata, owns, secret_name};
+use crate::access::users::{CALLS_AT_A_TIME, Credential, copy_password, metadata, owns, secret_name};
 use crate::certificates::{secrets, users_ca};
 use crate::error::{Error, Kind};
 use crate::kubernetes::apply::apply_checked;
@@ -50,11 +50,17 @@ fn controller(context: &Context, namespace: Option<&str>) -> Controller<Guarded>
     })
 }
 
-/// Returns a hash of `status.access.revision`. Never `None`, for which the filter would pass every change.
+/// Returns a hash of the parts of `status.access` that a Secret follows.
+/// Never `None`, for which the filter would pass every change.
 fn access_revision(ensemble: &GuardedEnsemble) -> Option<u64> {
     let status = ensemble.0.as_ref().ok().and_then(|ensemble| ensemble.status.as_ref());
     let mut hasher = DefaultHasher::new();
-    status.and_then(|status| status.access.as_ref()).map(|access| &access.revision).hash(&mut hasher);
+    status
+        .and_then(|status| status.access.as_ref())
+        .map(|access| {
+            (&access.revision, access.waiting_for.is_empty(), access.tls_mode.map(|mode| mode as u8))
+        })
+        .hash(&mut hasher);
     Some(hasher.finish())
 }
 
@@ -127,22 +133,25 @@ async fn provide(
     if access.is_none() || ensemble.client_tls().is_some() && files.server.is_none() {
         return Ok(State::NotPassed);
     }
-    let mut known = secrets::data(found.as_ref());
+    let known = secrets::data(found.as_ref());
+    let mut wanted = known.clone();
     if let Some(source) = &user.spec.password_secret_ref {
         let Some(secret) = secrets::read(client, &namespace, &source.name).await? else {
             return Ok(State::NoPassword(source.name.clone()));
         };
-        credentials::copy_password(secret, source, &mut known)?;
+        copy_password(secret, source, &mut wanted)?;
     }
-    let mut data = if needs_ca {
+    let (mut data, signer) = if needs_ca {
         let Some(ca) = secrets::read_own(client, &ensemble, &names.users_ca_secret()).await? else {
             return Ok(State::NotPassed);
         };
-        credentials::with_certificate(user, &known, &users_ca::read(&ca)?, now)?
+        let ca = users_ca::read(&ca)?;
+        (credentials::with_certificate(user, &wanted, &ca, now)?, Some(ca))
     } else {
-        credentials::with_password(user, &known, rand::random())?
+        (credentials::with_password(user, &wanted, rand::random())?, None)
     };
-    credentials::add_address(&mut data, &ensemble, &files);
+    credentials::add_address(&mut data, &known, &ensemble, &files);
+    let waits = credentials::hold_back(&mut data, &known, signer.as_ref(), &ensemble, &files);
     // A password that a person has just written must not be overwritten.
     let metadata =
         ObjectMeta { resource_version: found.and_then(|it| it.resource_version()), ..metadata(user) };
@@ -150,6 +159,9 @@ async fn provide(
     let secret = Secret { metadata, data: Some(data.clone()), ..Secret::default() };
     apply_checked::<ZkUser, Secret>(client, &secret, must_own).await?;
     status.not_after = credentials::expiry(&data);
+    if waits {
+        return Ok(State::NotRead);
+    }
     Ok(State::of(user, Credential::read(user, &data), &files.users, &ensemble.status))
 }
 
@@ -158,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_new_access_revision_triggers_the_users_of_an_ensemble() {
+    fn only_a_change_of_the_access_triggers_the_users_of_an_ensemble() {
         let ensemble = |access: &str| -> GuardedEnsemble {
             let spec = "{replicas: 3, storage: {size: 1Gi}}";
             let manifest = format!(
@@ -167,8 +179,14 @@ mod tests {
             DeserializeGuard(Ok(crate::tests::from_yaml(&manifest).unwrap()))
         };
         let first = ensemble("{revision: a}");
-        assert_eq!(access_revision(&first), access_revision(&ensemble("{revision: a, waitingFor: [zk-1]}")));
-        assert_ne!(access_revision(&first), access_revision(&ensemble("{revision: b}")));
+        let waiting =
+            |pods: &str| access_revision(&ensemble(&format!("{{revision: a, waitingFor: [{pods}]}}")));
+        assert_eq!(waiting("zk-1"), waiting("zk-1, zk-2"));
+        for other in
+            ["{revision: b}", "{revision: a, waitingFor: [zk-1]}", "{revision: a, tlsMode: Required}"]
+        {
+            assert_ne!(access_revision(&first), access_revision(&ensemble(other)));
+        }
         for (namespace, name, expected) in [("a", "zk", true), ("b", "zk", false), ("a", "other", false)] {
             let manifest =
                 format!("{{metadata: {{namespace: {namespace}}}, spec: {{ensembleRef: {{name: {name}}}}}}}");

@@ -11,6 +11,7 @@
 //! - a retired disk is used again, under a new id, only when the leader's membership does not have its old id;
 //! - a healthy member's pod is removed only while every other voter is in sync, and the next one only after the
 //!   replaced pod has caught up with everything that was committed at its removal (I2, I3);
+//! - no healthy member is restarted or replaced while Kubernetes is known to refuse its next pod;
 //! - all pods are removed at once only when the spec asks to hibernate, and then no claim is deleted;
 //! - a claim is deleted only when the spec asks for it and its disk is out of the committed membership, or when it
 //!   never held data (I7), or when it is replaced: then its volume is kept, unless the spec says otherwise;
@@ -59,7 +60,7 @@ pub use fault::{Fault, FaultClocks, LOST_AFTER};
 pub use ids::{EnsembleId, InvalidId, MemberId, Revision};
 pub use observed::{
     Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, InPlace, JobState, Leader, Log,
-    Member, NodeState, ORDINALS_MAX, Observed, Pod, PodState, ReplacePolicy, Resize, RestoreRequest,
+    Member, NodeState, ORDINALS_MAX, Observed, Pod, PodState, Refusal, ReplacePolicy, Resize, RestoreRequest,
 };
 pub use operation::{ClaimMark, Decision, Discard, Operation, OperationKind, Removal, RemovalBy, Step};
 pub use parts::{Outcomes, Part, Stage, Work};

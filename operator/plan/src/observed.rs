@@ -55,6 +55,8 @@ pub struct Observed {
     pub import_unconfirmed: bool,
     /// The template of the spec has failed, and the last good one was restored.
     pub put_back: bool,
+    /// The pods that Kubernetes would refuse. `None` also if no pod is due, or the check was inconclusive.
+    pub refusal: Option<Refusal>,
     /// The state of each node that is not Ready and whose member does not answer.
     pub nodes: BTreeMap<u32, NodeState>,
     /// The age of each member's present fault: see [`crate::FaultClocks`].
@@ -70,6 +72,15 @@ pub struct Observed {
     /// A user's consent to lose data, so that the ensemble with the present id can be recovered.
     pub consent: Option<Consent>,
     pub in_place: InPlace,
+}
+
+/// The pods that Kubernetes would refuse to create.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// Those of the spec. The present template is an earlier one, whose pods are admitted.
+    NewTemplate,
+    /// Those of the present template, so a member that stops does not start again.
+    PresentTemplate,
 }
 
 /// The state of restores in place.

@@ -11,7 +11,7 @@ use crate::{Decision, Operation};
 /// A part of a round. Of several problems, the first in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// The check of `spec.podTemplate`. If it fails, pods keep the latched template.
+    /// The check of `spec.podTemplate` and of the settings. If it fails, pods keep the latched template.
     PodTemplate,
     /// The removal of owners that would delete the claims.
     ClaimOwners,

@@ -94,6 +94,8 @@ pub enum Reason {
     Renewing { ordinal: u32 },
     /// The template of the spec failed on the first member, and the last good one was restored.
     CanaryFailed,
+    /// Kubernetes would refuse the next pod of a member.
+    PodRefused,
     /// The addresses of these voters do not match `spec.clusterDomain`, and are not changed.
     ClusterDomainDiffers { ordinals: Vec<u32> },
 }
@@ -148,6 +150,7 @@ impl Reason {
             Self::TemplatePending => "TemplatePending",
             Self::Renewing { .. } => "Renewing",
             Self::CanaryFailed => "CanaryFailed",
+            Self::PodRefused => "PodRefused",
             Self::ClusterDomainDiffers { .. } => "ClusterDomainDiffers",
         }
     }
@@ -181,6 +184,7 @@ impl Reason {
                 | Self::ReplacingDataFailed
                 | Self::SourceChanged
                 | Self::CanaryFailed
+                | Self::PodRefused
                 | Self::ClusterDomainDiffers { .. }
         )
     }
@@ -341,6 +345,9 @@ impl fmt::Display for Reason {
             }
             Self::CanaryFailed => formatter.write_str(
                 "the first updated member did not become ready, so the others were not restarted and the last good template was put back: change the spec, or change the annotation zkensemble.dev/restartedAt to try the same spec again",
+            ),
+            Self::PodRefused => formatter.write_str(
+                "no member is stopped for this change, because Kubernetes would refuse its new pod: correct the spec, or the rule that is named here",
             ),
             Self::ClusterDomainDiffers { ordinals } => write!(
                 formatter,

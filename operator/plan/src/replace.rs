@@ -14,7 +14,7 @@ use crate::running::{Candidate, set_budget};
 use crate::update::{has_quorum_without, pending_removal, successor};
 use crate::{
     ClaimRetention, Decision, Desired, Discard, DiskState, EnsembleId, Fault, Leader, MemberId, Observed,
-    Operation, OperationKind, PodState, Reason, Step,
+    Operation, OperationKind, PodState, Reason, Refusal, Step,
 };
 
 /// Returns the desired state, raised to three members while a single member has to be replaced. The additional members
@@ -41,7 +41,10 @@ impl Replacement<'_> {
         // A change of voters may still be in flight, so its budget must stay.
         let is_paused = |next: &Decision| {
             self.begun().is_some()
-                && matches!(next, Decision::Wait(Reason::NotInSync { .. } | Reason::Renewing { .. }))
+                && matches!(
+                    next,
+                    Decision::Wait(Reason::NotInSync { .. } | Reason::Renewing { .. } | Reason::PodRefused)
+                )
         };
         let next =
             self.next().filter(|next| makes_progress(next) || is_paused(next) || self.has_vacancy())?;
@@ -154,6 +157,9 @@ impl Replacement<'_> {
                 .find(|other| *other != ordinal && leader.votes_at(*other) && observed.is_starting(*other));
             if let Some(starting) = starting.filter(|_| !is_urgent) {
                 return Some(Decision::Wait(Reason::Renewing { ordinal: starting }));
+            }
+            if !is_urgent && observed.refusal == Some(Refusal::PresentTemplate) {
+                return Some(Decision::Wait(Reason::PodRefused));
             }
             if id == leader.member_id {
                 let to = successor(observed, leader, id)?;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use crate::update::has_quorum_without;
 use crate::{
-    Decision, Desired, DiskState, JobState, Observed, Operation, OperationKind, Pod, PodState, Revision, Step,
+    Decision, Desired, DiskState, JobState, Observed, Operation, OperationKind, Pod, PodState, Refusal,
+    Revision, Step,
 };
 
 /// Deletes a pod that does not work and is not needed for a quorum, if its replacement gets a different template.
@@ -87,7 +88,8 @@ fn holds_data(observed: &Observed, ordinal: u32) -> bool {
 pub(crate) fn roll_back(observed: &Observed, latched: Option<&Operation>) -> Option<Decision> {
     // If a template was already restored, the present template has worked before, so only a change of the spec can
     // help.
-    let target = observed.update_revision.as_ref().filter(|_| !observed.put_back)?;
+    let is_earlier = observed.put_back || observed.refusal == Some(Refusal::NewTemplate);
+    let target = observed.update_revision.as_ref().filter(|_| !is_earlier)?;
     let good = good_revision(observed).or_else(|| latched?.good.clone()).filter(|good| good != target)?;
     let tries = |pod: &Pod| pod.revision.as_ref() == Some(target) && pod.state != PodState::Leaving;
     let answers = |ordinal| observed.disks.contains_key(ordinal);

@@ -8,7 +8,7 @@ use crate::converge::correct_address;
 use crate::running::{Candidate, set_budget};
 use crate::{
     Decision, Desired, Hold, Leader, MemberId, Observed, Operation, OperationKind, Pod, PodState, Reason,
-    Removal, RemovalBy, Resize, Step,
+    Refusal, Removal, RemovalBy, Resize, Step,
 };
 
 /// Returns the update to the present template. `None` when every voter has that template and the last restarted member
@@ -89,13 +89,27 @@ impl Victim<'_> {
         if self.works && self.pod.resize != Resize::Failed { self.pod.resize } else { Resize::Impossible }
     }
 
+    /// Whether the pod is of no use. One missed answer or one restart of the process does not make it so.
+    fn is_broken(&self, observed: &Observed) -> bool {
+        !self.works && (self.pod.state == PodState::Down || observed.late.contains(&self.ordinal))
+    }
+
+    /// Whether the pod stays as it is, because Kubernetes refuses new ones.
+    fn is_kept(&self, observed: &Observed) -> bool {
+        match observed.refusal {
+            None => false,
+            // A pod that already has the template of the spec is not changed back.
+            Some(Refusal::NewTemplate) => self.works || !observed.late.contains(&self.ordinal),
+            Some(Refusal::PresentTemplate) => {
+                !self.is_broken(observed) && self.resize() == Resize::Impossible
+            }
+        }
+    }
+
     /// Returns the reason why this restart must wait. Only restarts of healthy members wait, and never after a failed
     /// update.
     fn hold(&self, observed: &Observed, desired: &Desired) -> Option<Hold> {
-        // One missed answer or one restart of the process does not make a pod broken.
-        let is_broken = self.pod.state == PodState::Down || observed.late.contains(&self.ordinal);
-        let may_wait =
-            (self.works || !is_broken) && self.resize() == Resize::Impossible && !observed.put_back;
+        let may_wait = !self.is_broken(observed) && self.resize() == Resize::Impossible && !observed.put_back;
         let of_spec = desired.hold.filter(|_| !self.pod.restart_asked);
         of_spec.or((!desired.has_update_slot).then_some(Hold::OtherUpdates)).filter(|_| may_wait)
     }
@@ -103,6 +117,11 @@ impl Victim<'_> {
 
 /// Returns why outdated members are not restarted now.
 pub(crate) fn held_update(observed: &Observed, desired: &Desired, leader: &Leader) -> Option<Reason> {
+    if observed.refusal == Some(Refusal::NewTemplate)
+        || victims(observed, leader).any(|victim| victim.is_kept(observed))
+    {
+        return Some(Reason::PodRefused);
+    }
     let hold = victims(observed, leader).find_map(|victim| victim.hold(observed, desired))?;
     Some(match failed_resize(observed, leader) {
         Some(ordinal) => Reason::ResizeFailed { ordinal, hold },
@@ -123,7 +142,7 @@ fn due_victims<'a>(
 ) -> impl Iterator<Item = Victim<'a>> {
     let may_lower = failed_resize(observed, leader).is_none();
     victims(observed, leader)
-        .filter(|victim| victim.hold(observed, desired).is_none())
+        .filter(|victim| victim.hold(observed, desired).is_none() && !victim.is_kept(observed))
         .filter(move |victim| may_lower || victim.resize() != Resize::Possible)
 }
 

@@ -3,6 +3,7 @@
 mod hibernate;
 mod membership;
 mod recover;
+mod refusal;
 mod replace;
 mod restore;
 mod situation;

@@ -6,11 +6,11 @@ use kube::api::{ListParams, ObjectMeta};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_admin::users::UsersFile;
-use zke_api::{Authentication, USER_LABEL, ZkUser};
+use zke_api::{Authentication, PasswordRef, USER_LABEL, ZkUser};
 use zke_net::certificate::holder;
 
-use crate::access::sources;
-use crate::certificates::secrets::{self, Data};
+use crate::access::sources::{self, Field};
+use crate::certificates::secrets::{self, Data, bytes};
 use crate::certificates::signing::der;
 use crate::error::Error;
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
@@ -86,10 +86,31 @@ pub async fn credentials_of_all(client: &Client, ensemble: &Ensemble) -> Result<
     let read = |user: ZkUser| async move {
         let found = secrets::read(client, &names.namespace, &secret_name(&user)).await?;
         let own = found.filter(|secret| owns(&user, &secret.metadata));
-        Ok::<_, Error>(Credential::read(&user, &secrets::data(own.as_ref())))
+        let mut data = secrets::data(own.as_ref());
+        // The members get a new password before the user's Secret does.
+        if let Some(source) = user.spec.password_secret_ref.as_ref().filter(|_| own.is_some())
+            && let Some(secret) = secrets::read(client, &names.namespace, &source.name).await?
+        {
+            // An unusable source changes nothing, and the status of the ZkUser reports it.
+            copy_password(secret, source, &mut data).ok();
+        }
+        Ok::<_, Error>(Credential::read(&user, &data))
     };
     let reads = stream::iter(users).take(USERS_MAX).map(read).buffered(CALLS_AT_A_TIME.into());
     Ok(reads.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+}
+
+/// Replaces the known password by that of the Secret which `source` names.
+pub fn copy_password(secret: Secret, source: &PasswordRef, known: &mut Data) -> Result<(), Error> {
+    let password = sources::content(secret, Field::Password)
+        .and_then(|data| sources::password(&data, &source.key))
+        .map_err(|problem| Error::Source {
+            secret: source.name.clone(),
+            field: Field::Password.path(),
+            problem,
+        })?;
+    known.insert("password".to_owned(), bytes(&password));
+    Ok(())
 }
 
 /// Whether the Secret was written for a ZkUser that is deleted, cannot be parsed, or uses another Secret.

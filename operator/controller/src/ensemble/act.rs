@@ -4,6 +4,7 @@
 //! uid or a term, are still current. The public modules also maintain objects without a step.
 
 pub mod access;
+pub mod admission;
 pub mod balance;
 mod disks;
 mod live_settings;

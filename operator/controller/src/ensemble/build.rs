@@ -4,6 +4,7 @@ pub mod budget;
 pub mod config_map;
 pub mod controller_revision;
 pub mod discovery;
+pub mod member_pod;
 pub mod network_policy;
 pub mod pod_monitor;
 pub mod service_account;

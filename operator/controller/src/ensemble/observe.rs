@@ -76,6 +76,8 @@ pub struct Observation {
     pub consent: Option<Consent>,
     /// The pods that may get the wanted template in place. Empty until that template is chosen.
     pub resizes: BTreeMap<u32, Resize>,
+    /// The result of [`crate::ensemble::act::admission::check`]: the pods that Kubernetes would refuse, and why.
+    pub refusal: Option<(zke_plan::Refusal, String)>,
     /// The result of [`crate::ensemble::act::storage::lower_requests`]: why a request was not lowered.
     pub lowering_failure: Option<String>,
     /// The NetworkPolicies of the namespace. Empty until [`crate::ensemble::act::network_policies::ensure`] has
@@ -169,6 +171,7 @@ impl Observation {
             external: None,
             consent: None,
             resizes: BTreeMap::new(),
+            refusal: None,
             lowering_failure: None,
             policies: Policies::default(),
             is_next_set_refused: false,

@@ -2,6 +2,7 @@
 
 pub mod existing_claims;
 mod input;
+pub mod quota;
 pub mod template;
 pub mod update_slots;
 pub mod upgrade;

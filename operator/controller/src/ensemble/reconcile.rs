@@ -40,6 +40,7 @@ use crate::model::ensemble::Ensemble;
 use crate::model::pod_ids::PodIds;
 use crate::model::when_deleted;
 use crate::pod::Template;
+use crate::pod::settings_check::{self, Verdict};
 use crate::runtime::Context;
 use crate::runtime::driver::Reconciler;
 
@@ -104,7 +105,8 @@ impl Reconciler for Ensembles {
         let policy = ensemble.spec.storage.retention.when_deleted;
         let finalizer =
             when_deleted::follow(&context.client, &mut object, policy, &ensemble.names.name).await;
-        let mut run = Run { context, ensembles: self, api: &api, object, ensemble };
+        let mut run =
+            Run { context, ensembles: self, api: &api, object, ensemble, settings: Verdict::Accepted };
         let reconciled = async {
             run.resolve_pods().await?;
             let held = upgrade_backup::hold(&context.client, &mut run.ensemble, Timestamp::now()).await?;
@@ -137,6 +139,8 @@ struct Run<'a> {
     api: &'a Api<ZkEnsemble>,
     object: ZkEnsemble,
     ensemble: Ensemble,
+    /// The verdict for the version of the spec, even while the pods keep another one.
+    settings: Verdict,
 }
 
 impl Run<'_> {
@@ -153,7 +157,10 @@ impl Run<'_> {
             *ensemble = Ensemble::resolve(object);
         }
         ensemble.pod_ids = PodIds::read(&self.context.client, &ensemble.names.namespace).await?;
-        if let (Err(_), Some(version)) = (Template::try_render(ensemble), &ensemble.status.target_version) {
+        self.settings = settings_check::check(ensemble);
+        let is_refused =
+            matches!(self.settings, Verdict::Refused(_)) || Template::try_render(ensemble).is_err();
+        if is_refused && let Some(version) = &ensemble.status.target_version {
             ensemble.version.clone_from(version);
         }
         Ok(())

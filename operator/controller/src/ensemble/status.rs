@@ -12,6 +12,7 @@ pub mod metrics;
 mod placement;
 mod restores;
 pub mod second_operator;
+pub mod settings;
 mod space;
 mod template_edits;
 mod upgrade;

@@ -36,6 +36,18 @@ pub fn settings(ensemble: &Ensemble) -> impl Iterator<Item = (&'static str, Stri
         .chain(ensemble.kerberos().into_iter().flat_map(kerberos::settings))
 }
 
+/// Returns the mode of a member with this configuration. `None` if it has no users either.
+pub fn tls_mode(zoo_cfg: &ZooCfg) -> Option<TlsMode> {
+    let keys = [
+        ("zke.requireTls=", TlsMode::Required),
+        ("secureClientPort=", TlsMode::Optional),
+        ("zke.usersFile=", TlsMode::Disabled),
+    ];
+    keys.into_iter()
+        .find(|(key, _)| zoo_cfg.text.lines().any(|line| line.starts_with(key)))
+        .map(|(_, mode)| mode)
+}
+
 /// Removes the requirements for clients that the `latched` configuration does not have yet, and returns their fields.
 /// While a source is unusable, they could lock all clients out. A requirement that is latched is never removed.
 pub fn hold_back(asked: &mut Ensemble, latched: &ZooCfg) -> Vec<&'static str> {

@@ -49,6 +49,7 @@ impl Situation {
             late: BTreeSet::new(),
             update_revision: Some(revision(NEW)),
             put_back: false,
+            refusal: None,
             archive_check: JobState::Absent,
             restore: JobState::Absent,
             import_unconfirmed: false,

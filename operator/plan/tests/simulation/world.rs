@@ -285,6 +285,7 @@ impl World {
             late: self.late_pods(),
             update_revision: self.update_revision(),
             put_back: self.stands_in().is_some(),
+            refusal: None,
             archive_check: self.seen_check(),
             restore: self.seen_restore(),
             import_unconfirmed: self.seen_restore() != JobState::Absent

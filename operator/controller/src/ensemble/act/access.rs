@@ -6,6 +6,7 @@
 mod cert_manager;
 mod in_use;
 mod report;
+pub mod tls_mode;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};

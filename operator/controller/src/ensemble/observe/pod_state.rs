@@ -112,6 +112,11 @@ impl PodClocks {
         late.map(|(ordinal, _)| *ordinal)
     }
 
+    /// Returns the members that have had no pod for this long.
+    pub fn missing(&self, time: Duration, now: Instant) -> Vec<u32> {
+        self.late(time, now).filter(|ordinal| self.0[ordinal].snapshot.uid.is_none()).collect()
+    }
+
     /// Returns the state of the pod in the form that the plan needs.
     pub fn seen(&self, ordinal: u32, pod: &Pod, min_ready: Duration, now: Instant) -> PodState {
         state(pod, self.0.get(&ordinal).is_some_and(|clock| clock.is_settled(min_ready, now)))

@@ -26,6 +26,7 @@ pub use revisions::Revisions;
 
 use crate::ensemble::earlier_releases::release_0_1;
 use crate::ensemble::observe::{Observation, pod_state};
+use crate::kubernetes::pods::is_ready;
 use crate::model::ensemble::Ensemble;
 use crate::model::names::Names;
 use crate::pod::{Template, spec_digest};
@@ -162,7 +163,26 @@ impl WantedTemplate {
 
     /// Returns the template of the pods with this revision.
     pub fn of_revision(&self, revision: &Revision) -> Option<&PodTemplateSpec> {
-        self.in_use.iter().find(|kept| kept.is(&revision.0)).map(|kept| &kept.template.pods)
+        self.stored(revision).map(|template| &template.pods)
+    }
+
+    pub fn stored(&self, revision: &Revision) -> Option<&Template> {
+        self.in_use.iter().find(|kept| kept.is(&revision.0)).map(|kept| &kept.template)
+    }
+
+    /// Returns the template to want instead of this one while its pods are refused: that of most ready pods, else the
+    /// last good one, else that of the StatefulSet. `None` if this one already replaces a failed template.
+    pub fn earlier(&self, ensemble: &Ensemble, observation: &Observation) -> Option<Self> {
+        let ready = observation.pods.values().filter(|pod| is_ready(pod)).filter_map(pod_state::revision);
+        let good = ensemble.status.operation.as_ref().and_then(|operation| operation.good_revision.as_ref());
+        let of_set = observation.stateful_set.as_ref()?.annotations().get(TEMPLATE_ANNOTATION);
+        let others = self.in_use.iter().enumerate().skip(1).filter(|_| self.mark == self.rendered);
+        let (position, _) = others.max_by_key(|(_, kept)| {
+            let uses = ready.clone().filter(|revision| kept.is(&revision.0)).count();
+            (uses, [good, of_set].map(|revision| revision.is_some_and(|revision| kept.is(revision))))
+        })?;
+        let earlier = Self::of(self.in_use.clone(), position, self.release_0_1.clone(), self.deadline_s);
+        Some(Self { has_no_other: self.has_no_other, ..earlier })
     }
 
     /// Returns the record of a failed update to the spec's template. `None` if the update to another template failed,

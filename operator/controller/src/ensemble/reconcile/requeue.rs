@@ -78,7 +78,8 @@ pub fn after(
         Decision::Wait(_) | Decision::Act(_) if in_operation => IN_OPERATION,
         // There is no watch for the claims of ZooKeeper.
         Decision::Wait(Reason::ArchiveRefused) => return sooner(IDLE),
-        Decision::Wait(reason) if reason.needs_help() => sooner(STUCK),
+        // No watch reports that a quota or a policy has changed.
+        Decision::Wait(reason) if reason.needs_help() && *reason != Reason::PodRefused => sooner(STUCK),
         // If a node is down for a day, a check every two seconds is not necessary.
         Decision::Wait(_) | Decision::Act(_) => (unchanged / 10).clamp(IN_OPERATION, IDLE),
         Decision::Done
@@ -125,6 +126,7 @@ mod tests {
         assert_eq!(rest_s(&Decision::Wait(Reason::Suspended), 0), 540.0);
         assert_eq!(rest_s(&Decision::Wait(Reason::CanaryFailed), 0), 540.0);
         assert_eq!(rest_s(&Decision::Wait(Reason::ArchiveRefused), 3_600), 54.0);
+        assert_eq!(rest_s(&Decision::Wait(Reason::PodRefused), 3_600), 60.0);
         assert_eq!(rest_s(&Decision::Done, 0), 54.0);
     }
 

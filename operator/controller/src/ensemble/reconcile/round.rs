@@ -17,7 +17,9 @@ use crate::certificates::secrets;
 use crate::ensemble::act::balance::close_connections;
 use crate::ensemble::act::passive::{apply_for_clients, apply_passive};
 use crate::ensemble::act::storage::{self, patch_claim_owners};
-use crate::ensemble::act::{access, missing_pods, monitoring, network_policies, resize, set_renewal};
+use crate::ensemble::act::{
+    access, admission, missing_pods, monitoring, network_policies, resize, set_renewal,
+};
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::existing_claims;
 use crate::ensemble::plan::template::{Revisions, WantedTemplate, effective_ensemble};
@@ -28,6 +30,7 @@ use crate::error::Error;
 use crate::kubernetes::events::publish;
 use crate::model::ownership::apply;
 use crate::model::update_policy;
+use crate::pod::settings_check::Verdict;
 use crate::pod::{Template, access_settings};
 use crate::runtime::Context;
 use crate::runtime::failure::Failure;
@@ -84,8 +87,13 @@ impl Run<'_> {
         let revisions = Revisions::list(client, ensemble, observation.stateful_set.as_ref()).await?;
         let access = access::follow(client, ensemble, &observation, now).await;
         let mut access = outcomes.note(access::part(&access), access)?.flatten();
-        let (template, accepted) = self.choose_template(&observation, &revisions, access.as_mut())?;
+        let (mut template, accepted) = self.choose_template(&observation, &revisions, access.as_mut())?;
         outcomes.note(Part::PodTemplate, accepted)?;
+        let missing = self
+            .ensembles
+            .memory
+            .of(&ensemble.uid, |known| known.pods.missing(admission::QUOTA_DELAY, begun));
+        observation.refusal = admission::check(client, ensemble, &observation, &missing, &mut template).await;
         observation.resizes = resize::examine(client, ensemble, &observation, &template).await;
         outcomes.note(Part::NetworkPolicy, self.guard_ports(&template, &mut observation).await)?;
         // Removing the owners of claims protects data, so it must not depend on the other calls.
@@ -184,6 +192,8 @@ impl Run<'_> {
         monitoring::follow(client, ensemble, &mut next.conditions, now).await;
         let is_outdated = round.outcomes.failure(Part::Access).is_some_and(|error| !error.is_transient());
         access::Report::write(round.access.as_ref(), is_outdated, &mut next, ensemble, now);
+        access::tls_mode::report(&mut next, ensemble, observation, template);
+        status::settings::report(&mut next, ensemble, &self.settings, now);
         let fields = self.object.managed_fields();
         memory.of(&ensemble.uid, |known| known.writers.report(fields, release, &mut next, (now, begun)));
         next
@@ -220,7 +230,16 @@ impl Run<'_> {
                 held.into_iter().for_each(|field| report.note_held_back(field));
             }
         }
-        let (rendered, accepted) = match (Template::try_render(&asked), latched) {
+        let rendered = match &self.settings {
+            Verdict::Refused(problem) => Err(Error::Spec(problem.clone())),
+            Verdict::Accepted | Verdict::Doubtful(_) => Template::try_render(&asked),
+        };
+        // A user may have deleted the latched template.
+        let of_set = || {
+            let revision = observation.stateful_set.as_ref()?.status.as_ref()?.update_revision.as_ref()?;
+            Some(revisions.find(&asked.names, revision)?.template)
+        };
+        let (rendered, accepted) = match (rendered, latched.or_else(of_set)) {
             (Err(refusal), Some(latched)) => (latched, Err(refusal)),
             (rendered, _) => (rendered?, Ok(())),
         };

@@ -1,6 +1,7 @@
 //! Runs the real round in several situations, and refuses each of its writes in turn. The files `tests/*.txt` record
 //! the order of the writes, which ones a refusal prevents, and what the status says.
 
+mod checks;
 mod claims;
 mod cluster;
 mod images;

@@ -321,6 +321,7 @@ impl Report<'_> {
     fn explain(&self, reason: &Reason, status: &ZkEnsembleStatus) -> (&'static str, String) {
         let more = match reason {
             Reason::CanaryFailed => status.rejected.as_ref().map(|rejected| rejected.message.clone()),
+            Reason::PodRefused => self.observation.refusal.as_ref().map(|(_, why)| shortened(why)),
             Reason::ArchivePending | Reason::ArchiveRefused => {
                 self.observation.restoration.check_message.clone()
             }

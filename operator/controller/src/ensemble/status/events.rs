@@ -14,6 +14,7 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
         condition::AVAILABLE,
         condition::STALLED,
         condition::DEGRADED,
+        condition::SETTING_IN_DOUBT,
         condition::BACKUP_HEALTHY,
         condition::ACCESS_READY,
         condition::OPERATOR_CONFLICT,
@@ -23,9 +24,14 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
     for type_ in watched {
         let old = before.conditions.iter().find(|condition| condition.type_ == type_);
         let new = after.conditions.iter().find(|condition| condition.type_ == type_);
-        let abnormal =
-            [condition::STALLED, condition::DEGRADED, condition::OPERATOR_CONFLICT, condition::LOW_ON_SPACE]
-                .contains(&type_);
+        let abnormal = [
+            condition::STALLED,
+            condition::DEGRADED,
+            condition::OPERATOR_CONFLICT,
+            condition::SETTING_IN_DOUBT,
+            condition::LOW_ON_SPACE,
+        ]
+        .contains(&type_);
         match (old, new) {
             (old, Some(new))
                 if old.is_none_or(|old| old.status != new.status || old.reason != new.reason) =>

@@ -10,6 +10,9 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 
+/// The key of an object that refuses new pods that contain its `text`, with its `code` and `message`.
+pub const POLICY: &str = "policies/pods";
+
 #[derive(Clone, Default)]
 pub struct Store {
     /// The objects, by keys such as `pods/zk-0`.
@@ -49,6 +52,23 @@ impl Store {
         }
         if path.starts_with("events") {
             self.writes.push(format!("event {}", body["reason"].as_str().unwrap()));
+            return (200, body);
+        }
+        // The dry runs of `admission` change nothing, and are not recorded.
+        if path == "pods" {
+            let policy = self
+                .objects
+                .get(POLICY)
+                .filter(|policy| body.to_string().contains(policy["text"].as_str().unwrap()));
+            return policy.map_or(failure(409, "AlreadyExists", ""), |policy| {
+                failure(
+                    policy["code"].as_u64().unwrap().try_into().unwrap(),
+                    "",
+                    policy["message"].as_str().unwrap(),
+                )
+            });
+        }
+        if path.starts_with("statefulsets/") && uri.query().is_some_and(|query| query.contains("dryRun")) {
             return (200, body);
         }
         let key = match path.contains('/') {
