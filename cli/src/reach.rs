@@ -3,6 +3,7 @@
 pub mod archive;
 pub mod bucket;
 pub mod cluster;
+mod credential_plugin;
 pub mod login;
 pub mod member;
 mod proxy;

@@ -3,6 +3,7 @@
 mod backups;
 mod clients;
 mod cluster;
+mod credential_plugin;
 mod jobs;
 mod proxy;
 mod released;

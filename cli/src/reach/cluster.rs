@@ -24,7 +24,7 @@ use zke_api::client_error::without_secrets;
 use zke_api::{ExtraMetadata, NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
 use zke_net::file_name::shown;
 
-use super::{ConnectOptions, proxy, within};
+use super::{ConnectOptions, credential_plugin, proxy, within};
 use crate::exit::Exit;
 
 const FIELD_MANAGER: &str = "zke";
@@ -63,7 +63,8 @@ impl Cluster {
         let config = config
             .context("cannot find a Kubernetes cluster (for servers outside Kubernetes, use --hosts)")?;
         let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config).map_err(redacted).context("cannot use the kubeconfig")?;
+        let client =
+            credential_plugin::client(config).await.map_err(redacted).context("cannot use the kubeconfig")?;
         Ok(Self { client, namespace, request_timeout: place.request_timeout })
     }
 
