@@ -8,12 +8,13 @@ use anyhow::{Error, Result};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use zke_admin::follow::{self, FollowAnswer, FollowRequest};
 use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery, Load, Sessions, Summary};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{FollowMessage, InspectRequest};
+use zke_net::local_socket;
 
 use super::cluster::Cluster;
 use super::login::Tls;
@@ -151,7 +152,7 @@ impl Member {
     ) -> Result<T> {
         let Route::Socket(socket) = &self.route else { return Err(needs_socket(&self.name)) };
         within(self.request_timeout, async {
-            let channel = Endpoint::from_shared(format!("unix:{}", socket.display()))?.connect().await;
+            let channel = local_socket::connect(socket).await;
             let channel = channel.map_err(|error| {
                 let (socket, cause) = (socket.display(), Error::from(error).root_cause().to_string());
                 Exit::Unavailable

@@ -14,6 +14,7 @@ pub mod file_name;
 pub mod http;
 pub mod incoming;
 pub mod listener;
+pub mod local_socket;
 pub mod log_limiter;
 pub mod pem;
 pub mod resolver;

@@ -362,3 +362,12 @@ fn only_the_user_of_the_server_can_use_its_admin_socket() {
     let server = serve(&temp.path().join("data"));
     assert_eq!(fs::metadata(server.socket()).unwrap().mode() & 0o777, 0o600);
 }
+
+#[test]
+fn the_admin_socket_works_in_a_directory_whose_path_is_longer_than_an_address() {
+    let _turn = turn();
+    let temp = TempDir::with_prefix("long path ".repeat(20)).unwrap();
+    let server = serve(&temp.path().join("data"));
+    backup(&server.socket(), "long", &temp.path().join("archives")).succeeded();
+    assert_eq!(fs::metadata(server.socket()).unwrap().mode() & 0o777, 0o600);
+}

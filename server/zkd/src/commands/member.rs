@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{StatusRequest, StatusResponse};
 use zke_net::causes::chain;
+use zke_net::local_socket;
 use zke_net::tls::{self, ClientIdentity, TlsError};
 
 use super::report::{Failure, Outcome, Reason};
@@ -67,8 +68,7 @@ async fn open_socket(socket: &Path) -> Outcome<AdminClient<Channel>> {
             format!("no server answers at {}: {}", socket.display(), chain(&error)),
         )
     };
-    let endpoint = Endpoint::from_shared(format!("unix:{}", socket.display())).map_err(silent)?;
-    endpoint.connect().await.map(AdminClient::new).map_err(silent)
+    local_socket::connect(socket).await.map(AdminClient::new).map_err(silent)
 }
 
 async fn open_tls(member: &str, address: &str, tls_dir: &Path) -> Outcome<AdminClient<Channel>> {
