@@ -47,7 +47,7 @@ impl AcceptedSocket {
             && poll(&mut [PollFd::new(&self.0, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)
     }
 
-    /// Servers run only on Linux, but the command line also uses this crate.
+    /// Other systems are only for development, so the kernel's own limits are enough.
     #[cfg(not(target_os = "linux"))]
     fn has_unsent(&self) -> bool {
         false

@@ -52,7 +52,7 @@ pub fn probe_when_idle(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_socket_keepalive(&socket, true)?;
     sockopt::set_tcp_keepidle(&socket, KEEP_ALIVE_INTERVAL)?;
     sockopt::set_tcp_keepintvl(&socket, KEEP_ALIVE_INTERVAL)?;
-    // Servers run only on Linux, but the command line also uses this crate.
+    // Other systems close the connection after their default number of probes.
     #[cfg(target_os = "linux")]
     sockopt::set_tcp_user_timeout(&socket, SILENCE_MS_MAX)?;
     Ok(())

@@ -103,6 +103,7 @@ fn refuse_copy(ensemble: &Ensemble) -> anyhow::Result<()> {
 /// Makes the system use pages of 4 KiB. By default the allocator requests huge pages, so that each thread and each
 /// object size takes 2 MiB at its first use.
 fn use_small_pages() {
+    #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "cannot switch off huge pages");
     }

@@ -29,9 +29,12 @@ pub fn install_programs(needs: &[(&'static str, &'static str)], progress: &Progr
 
 /// Installs packages from Debian's archive.
 pub fn install(packages: &[&str]) -> Result<()> {
+    let list = packages.join(" ");
     if find("apt-get").is_none() {
-        let list = packages.join(" ");
         bail!("this machine has no apt-get; install what Debian calls {list} yourself and try again");
+    }
+    if !rustix::process::geteuid().is_root() {
+        bail!("only root can install packages: run `sudo apt-get install {list}` and try again");
     }
     // `apt-get update` fails if another one is running.
     let _lock = lock(&cache()?.join("apt.lock"))?;

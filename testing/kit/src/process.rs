@@ -30,8 +30,11 @@ impl Drop for Running {
 }
 
 /// Returns a command whose process the kernel kills when the starting thread ends for any reason. The caller adds the
-/// program and its arguments.
+/// program and its arguments. Only Linux can do this: elsewhere, the process survives a caller that is killed.
 pub fn attached() -> Command {
+    if !cfg!(target_os = "linux") {
+        return Command::new("env");
+    }
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]);
     command

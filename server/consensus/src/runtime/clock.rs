@@ -8,6 +8,12 @@ use openraft::AsyncRuntime;
 pub use openraft::async_runtime::Instant;
 use rustix::time::{ClockId, clock_gettime};
 
+#[cfg(target_os = "linux")]
+const BOOT_CLOCK: ClockId = ClockId::Boottime;
+/// On macOS this clock continues during sleep, unlike that of `std::time::Instant`.
+#[cfg(target_os = "macos")]
+const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+
 pub trait Clock: Send + Sync + 'static {
     /// Returns the milliseconds since a fixed moment, including the time in which the machine was suspended. For
     /// leases.
@@ -22,7 +28,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn boot_ms(&self) -> u64 {
-        let now = clock_gettime(ClockId::Boottime);
+        let now = clock_gettime(BOOT_CLOCK);
         now.tv_sec as u64 * 1_000 + now.tv_nsec as u64 / 1_000_000
     }
 

@@ -155,6 +155,7 @@ impl DiskFile for RealFile {
         synced
     }
 
+    #[cfg(target_os = "linux")]
     fn clear(&self, len: u64) -> io::Result<()> {
         rustix::fs::fallocate(&self.file, FallocateFlags::ZERO_RANGE, 0, len)?;
         Ok(())
@@ -163,7 +164,9 @@ impl DiskFile for RealFile {
     fn allocate(&self, len: u64) -> io::Result<()> {
         match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             // Some file systems cannot reserve space, for example NFS before 4.2.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.fill_zeros(len),
+            Err(error) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&error) => {
+                self.fill_zeros(len)
+            }
             allocated => Ok(allocated?),
         }
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use rustix::fs::{Advice, AtFlags, fadvise, statat, unlinkat};
+use rustix::fs::{AtFlags, statat, unlinkat};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
@@ -189,11 +189,15 @@ impl Member {
 
 /// Removes a file from the cache, so that it is read back from the volume. Best effort: not every file system supports
 /// it.
+#[cfg(target_os = "linux")]
 fn forget_cached(folder: &File, name: &str) {
     if let Ok(file) = open_in(folder, name) {
-        let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
     }
 }
+
+#[cfg(not(target_os = "linux"))]
+fn forget_cached(_folder: &File, _name: &str) {}
 
 /// Opens or creates the folder of an ensemble in `dir`, and deletes its old unfinished files. Also returns its handle.
 fn open_folder(volume: &Volume, dir: &Path, ensemble: &str) -> Outcome<(Folder<RealDisk>, File)> {

@@ -6,13 +6,13 @@ use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
-use rustix::fs::{AtFlags, fsync, unlinkat};
+use rustix::fs::{AtFlags, unlinkat};
 use rustix::io::Errno;
 use zke_backups::{BucketBackup, Location, StoreArgs, is_archive, manifest_name};
 
 use super::ReportTo;
 use super::report::{Failure, Outcome, Reason, Report};
-use super::volume::{IfMissing, Volume, open_below, open_in};
+use super::volume::{IfMissing, Volume, open_below, sync_folder};
 
 #[derive(Debug, Clone, Args)]
 pub struct Prune {
@@ -87,7 +87,7 @@ fn remove(parent: &File, dir: &Path, path: &Path) -> Outcome<bool> {
     // The pod of a backup that was stopped cannot delete its own file.
     let unfinished = archive.with_added_extension("tmp");
     remove_file(&folder, &unfinished).map_err(failed("remove the unfinished file of"))?;
-    open_in(&folder, ".").and_then(fsync).map_err(failed("sync the folder of"))?;
+    sync_folder(&folder).map_err(failed("sync the folder of"))?;
     Ok(had_manifest || had_archive)
 }
 

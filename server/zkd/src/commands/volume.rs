@@ -8,10 +8,16 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Component, Path, PathBuf, absolute};
 
 use clap::Args;
-use rustix::fs::{CWD, Mode, OFlags, fsync, mkdirat, openat};
+use rustix::fs::{CWD, Mode, OFlags, mkdirat, openat};
 use rustix::io::Errno;
 
 use super::report::{Failure, Outcome, Reason};
+
+/// Opens a folder on the way to a file. On Linux, this needs no permission to read it.
+#[cfg(target_os = "linux")]
+const SEARCH: OFlags = OFlags::PATH;
+#[cfg(not(target_os = "linux"))]
+const SEARCH: OFlags = OFlags::RDONLY;
 
 /// The volume that contains the archives, if others can write to it.
 #[derive(Debug, Clone, Default, Args)]
@@ -78,10 +84,14 @@ pub(super) fn open_in(folder: &File, name: impl AsRef<Path>) -> Result<File, Err
     openat(folder, name.as_ref(), flags, Mode::empty()).map(File::from)
 }
 
+/// Makes the names in `folder` durable. On macOS, a plain `fsync` would leave them in the cache of the drive.
+pub(super) fn sync_folder(folder: &File) -> Result<(), Errno> {
+    open_in(folder, ".")?.sync_all().map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
+}
+
 /// Returns a handle that only names the folder. To sync or list the folder, open `.` in it.
 fn walk(start: BorrowedFd<'_>, path: &Path, links: OFlags, missing: IfMissing) -> Result<File, Errno> {
-    // With `PATH`, the folders on the way need no permission to read.
-    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC | links;
+    let flags = SEARCH | OFlags::DIRECTORY | OFlags::CLOEXEC | links;
     let first = if path.is_absolute() { "/" } else { "." };
     let mut folder = File::from(openat(start, first, flags, Mode::empty())?);
     for name in path {
@@ -89,7 +99,7 @@ fn walk(start: BorrowedFd<'_>, path: &Path, links: OFlags, missing: IfMissing) -
             Err(Errno::NOENT) if missing == IfMissing::Create => {
                 match mkdirat(&folder, name, Mode::RWXU) {
                     // Without the sync, a power loss could remove the new folder with its archives.
-                    Ok(()) | Err(Errno::EXIST) => fsync(open_in(&folder, ".")?)?,
+                    Ok(()) | Err(Errno::EXIST) => sync_folder(&folder)?,
                     Err(error) => return Err(error),
                 }
                 openat(&folder, name, flags, Mode::empty())

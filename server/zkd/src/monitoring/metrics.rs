@@ -6,8 +6,6 @@ mod follow;
 mod limits;
 
 use prometheus::TextEncoder;
-use prometheus::core::Collector as _;
-use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::{
     Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType, Quantile, Summary,
 };
@@ -30,7 +28,7 @@ pub fn text(
     by_namespace: Vec<ByNamespace>,
 ) -> prometheus::Result<String> {
     let (status, stats) = (&daemon.clients.member.status(), &daemon.clients.stats);
-    let mut families = Families(ProcessCollector::for_self().collect());
+    let mut families = Families(process_families());
     families.zookeeper(view, stats);
     by_namespace.into_iter().for_each(|figure| families.by_namespace(&figure));
     families.own(status, stats);
@@ -41,6 +39,19 @@ pub fn text(
     families.gauge("zkd_handshakes", "Connections without a first message", slots.unfinished as f64);
     families.counter("zkd_handshakes_closed", "Silent connections closed to make room", slots.evicted);
     TextEncoder::new().encode_to_string(&families.0)
+}
+
+/// Returns the metrics `process_*`, which come from `/proc`.
+#[cfg(target_os = "linux")]
+fn process_families() -> Vec<MetricFamily> {
+    use prometheus::core::Collector as _;
+
+    prometheus::process_collector::ProcessCollector::for_self().collect()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn process_families() -> Vec<MetricFamily> {
+    Vec::new()
 }
 
 /// Returns the figures of a process whose disk cannot be used. A leader whose own state differs ends before its count of

@@ -126,7 +126,7 @@ pub async fn server(daemon: &Daemon) -> ServerView {
     // These system calls may be slow. Make them before locking the state, because writes wait for that lock.
     let files = daemon.findings.files.get(async {
         Files {
-            open: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
+            open: crate::process::open_files::count(),
             data_dir_bytes: dir_bytes(&daemon.config.data_dir),
             log_dir_bytes: dir_bytes(&daemon.config.log_dir),
         }

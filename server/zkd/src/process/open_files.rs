@@ -20,6 +20,14 @@ const PER_RUNTIME: usize = 4;
 const PEER_CONNECTIONS: usize = 8 * 12;
 /// The initial size of the kernel's table of open files. It takes 256 KiB.
 const TABLE_FILES: usize = 1 << 15;
+/// `OPEN_MAX` of macOS, which reports no maximum but may refuse a higher limit.
+const MACOS_FILES_MAX: u64 = 10_240;
+
+/// Returns the number of open files; 0 if the system does not list them.
+pub(crate) fn count() -> u64 {
+    let list = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
+    std::fs::read_dir(list).map_or(0, |files| files.count() as u64)
+}
 
 /// Returns how many of `limit` file descriptors clients must not use. Clients get at least a quarter, so that a low
 /// limit on a machine with many cores does not refuse them all.
@@ -49,8 +57,13 @@ pub(crate) fn reserved(config: &Config, limit: usize) -> usize {
 /// Raises the limit as far as this process may and returns it.
 pub fn raise() -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let raised = match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-        Ok(()) => maximum,
+    let wanted = if cfg!(target_os = "macos") {
+        current.map(|current| maximum.unwrap_or(u64::MAX).min(MACOS_FILES_MAX).max(current))
+    } else {
+        maximum
+    };
+    let raised = match setrlimit(Resource::Nofile, Rlimit { current: wanted, maximum }) {
+        Ok(()) => wanted,
         Err(error) => {
             tracing::warn!(%error, ?current, ?maximum, "cannot raise the limit on open files");
             current
