@@ -11,7 +11,7 @@ spec:
   accessModes: [ReadWriteOnce]
   resources:
     requests:
-      storage: 1Gi
+      storage: 4Gi
 ---
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackup

@@ -12,4 +12,4 @@ metadata:
 spec:
   replicas: 3
   storage:
-    size: 1Gi
+    size: 4Gi

@@ -9,7 +9,7 @@ metadata:
 spec:
   replicas: 3
   storage:
-    size: 1Gi
+    size: 4Gi
   bootstrap:
     restore:
       backupRef:

@@ -28,4 +28,4 @@ annotations:
     - apiVersion: zkensemble.dev/v1alpha1
       kind: ZkEnsemble
       metadata: {name: quickstart}
-      spec: {replicas: 3, storage: {size: 1Gi}}
+      spec: {replicas: 3, storage: {size: 4Gi}}

@@ -111,9 +111,7 @@ pub fn up_here(checkout: &Checkout, progress: &Progress) -> Result<()> {
     })?;
     let access = Access { kubectl: cluster.kubectl(), helm, kubeconfig: cluster.kubeconfig() };
     progress.step("install the operator", |step| install(checkout, &cluster, &access, &images, step))?;
-    let example = checkout.path("examples/quickstart.yaml");
-    let apply = access.kubectl.call(["apply", "--filename"]).arg(&example);
-    apply.run().context("apply examples/quickstart.yaml")?;
+    access.apply_example(checkout, None)?;
     access.wait_until_ready(progress)?;
     // This machine has a route to the Service.
     let hosts = client_address(&access.kubectl.json("get service quickstart-client")?)?;

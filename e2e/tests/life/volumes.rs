@@ -75,7 +75,7 @@ fn volumes_grow_when_full_and_under_load() -> Result<()> {
     writer.report("volumes grow", Duration::ZERO)?;
     ensure!(Member::all(&scenario)? == before, "members were restarted");
     for member in &before {
-        member.on_volume(&scenario, "test $(df --output=size -m . | tail -1) -gt 1900")?;
+        member.on_volume(&scenario, "test $(df --output=size -m . | tail -1) -gt 7900")?;
         let recorded = scenario.cluster.state().join(format!("volumes/{}.xfs.parameters", member.volume));
         ensure!(fs::read_to_string(recorded)? == r#"{"iops":"9000"}"#);
     }

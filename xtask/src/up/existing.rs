@@ -46,13 +46,8 @@ pub fn up(checkout: &Checkout, kubeconfig: &Path, registry: Option<&str>, progre
     let settings = pushed.as_ref().map_or_else(Vec::new, |(_, operator)| chart_settings(operator));
     let settings: Vec<_> = settings.iter().map(String::as_str).collect();
     progress.step("install the operator", |_| access.install_operator(checkout, &settings))?;
-    let example = checkout.path("examples/quickstart.yaml");
-    let example = kubectl.call(["create", "--dry-run=client", "--output=json", "--filename"]).arg(example);
-    let mut ensemble: Value = serde_json::from_str(&example.output().context("read the quick start")?)?;
-    if let Some((server, _)) = &pushed {
-        ensemble["spec"]["image"] = json!({"repository": server.repository, "digest": server.digest});
-    }
-    kubectl.call(["apply", "--filename", "-"]).input(ensemble.to_string()).run()?;
+    let image = pushed.map(|(server, _)| json!({"repository": server.repository, "digest": server.digest}));
+    access.apply_example(checkout, image)?;
     access.wait_until_ready(progress)?;
     let session =
         progress.step("a client session from this machine", |_| session(checkout, kubectl, &python))?;

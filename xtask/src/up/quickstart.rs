@@ -50,6 +50,24 @@ impl Access {
         self.kubectl.run(&rollout).map(drop)
     }
 
+    /// Applies the example, with this `spec.image`. An existing ensemble keeps its size, because volumes cannot shrink,
+    /// and those of many clusters cannot grow.
+    pub fn apply_example(&self, checkout: &Checkout, image: Option<Value>) -> Result<()> {
+        let read = self.kubectl.call(["create", "--dry-run=client", "--output=json", "--filename"]);
+        let example = read.arg(checkout.path("examples/quickstart.yaml")).output();
+        let mut ensemble: Value = serde_json::from_str(&example.context("read the quick start")?)?;
+        if let Some(image) = image {
+            ensemble["spec"]["image"] = image;
+        }
+        if let Some(existing) =
+            self.kubectl.items("get zke --field-selector=metadata.name=quickstart")?.first()
+        {
+            ensemble["spec"]["storage"]["size"] = existing["spec"]["storage"]["size"].clone();
+        }
+        let apply = self.kubectl.call(["apply", "--filename", "-"]).input(ensemble.to_string());
+        apply.run().context("apply examples/quickstart.yaml")
+    }
+
     /// Waits until the ensemble is Ready. On failure, prints diagnostic information.
     pub fn wait_until_ready(&self, progress: &Progress) -> Result<()> {
         let ready = progress.step("zke/quickstart is Ready", |step| self.poll(step));
