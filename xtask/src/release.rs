@@ -40,6 +40,9 @@ pub struct Options {
     /// Compile nothing: take the static programs from the folders amd64 and arm64 below this one.
     #[arg(long, value_name = "FOLDER", conflicts_with = "profile")]
     programs: Option<PathBuf>,
+    /// Also pack zke for macOS: take it from the folders amd64 and arm64 below this one.
+    #[arg(long, value_name = "FOLDER")]
+    macos: Option<PathBuf>,
     /// Also build the server image with Kerberos, for this machine's architecture.
     #[arg(long)]
     kerberos: bool,
@@ -63,12 +66,15 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     write(&folder.join("NOTES.md"), notes(&changelog, VERSION)?)?;
     pack_charts(checkout, folder, progress)?;
     manifest::write(checkout, REGISTRY, folder, progress)?;
+    let for_macos = options.macos.as_ref().map_or(Ok(Vec::new()), |macos| built_on_a_mac(checkout, macos))?;
     let builds = build(checkout, options, progress)?;
     progress.step("pack the images", |_| pack_images(&builds, folder))?;
     if options.kerberos {
         pack_kerberos(checkout, options.profile, folder, progress)?;
     }
-    progress.step("pack the command line", |_| krew::pack(checkout, &builds, folder))?;
+    progress.step("pack the command line", |_| {
+        krew::pack(checkout, &[("linux", &builds), ("darwin", &for_macos)], folder)
+    })?;
     let sums = Program::new("sh").directory(folder).args(["-c", "sha256sum -- *"]).output()?;
     write(&folder.join("SHA256SUMS"), &sums)?;
 
@@ -130,9 +136,29 @@ fn build(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<
             let fits = Architecture::of_program(&bytes) == Some(architecture);
             ensure!(fits, "{} is not a program for {}", program.display(), architecture.name());
         }
-        Ok(Build { architecture, folder, libraries: sbom::Libraries::list(checkout, architecture, &[])? })
+        Ok(Build {
+            architecture,
+            folder,
+            libraries: sbom::Libraries::list(checkout, architecture.target(), &[])?,
+        })
     };
     architectures.into_iter().map(build).collect()
+}
+
+/// Checks the programs of `--macos`.
+fn built_on_a_mac(checkout: &Checkout, programs: &Path) -> Result<Vec<Build>> {
+    let build = |(architecture, target, processor): (Architecture, &str, u8)| {
+        let folder = std::path::absolute(programs.join(architecture.name()))?;
+        let program = folder.join(COMMAND_LINE);
+        let bytes = fs::read(&program).with_context(|| format!("read {}", program.display()))?;
+        // The fields `magic` and `cputype` of a Mach-O header.
+        let fits = bytes.starts_with(&[0xcf, 0xfa, 0xed, 0xfe, processor, 0, 0, 1]);
+        ensure!(fits, "{} is not a program for macOS on {}", program.display(), architecture.name());
+        Ok(Build { architecture, folder, libraries: sbom::Libraries::list(checkout, target, &[])? })
+    };
+    let macs =
+        [(Architecture::Amd64, "x86_64-apple-darwin", 7), (Architecture::Arm64, "aarch64-apple-darwin", 12)];
+    macs.into_iter().map(build).collect()
 }
 
 fn pack_images(builds: &[Build], folder: &Path) -> Result<()> {
@@ -152,7 +178,7 @@ fn pack_images(builds: &[Build], folder: &Path) -> Result<()> {
 }
 
 fn pack_kerberos(checkout: &Checkout, profile: Profile, folder: &Path, progress: &Progress) -> Result<()> {
-    let libraries = sbom::Libraries::list(checkout, Architecture::here()?, &[kerberos::FEATURE])?;
+    let libraries = sbom::Libraries::list(checkout, Architecture::here()?.target(), &[kerberos::FEATURE])?;
     let image =
         labelled(kerberos::describe(&kerberos::compile(checkout, profile, progress)?)?, SERVER, &libraries);
     write(

@@ -1,6 +1,6 @@
 //! Packs a release, publishes it to a registry on this machine, and pulls it again.
 //!
-//! The programs are only ELF headers, because compiling them for two architectures would double the time of all tests.
+//! The programs are only headers, because compiling them for two architectures would double the time of all tests.
 
 use std::fs;
 use std::path::Path;
@@ -78,11 +78,13 @@ fn a_release_can_be_pushed_and_pulled_for_both_architectures() -> Result<()> {
             let lists = |name: &str| sbom["components"].to_string().contains(&format!("pkg:cargo/{name}@"));
             ensure!(lists(has) && lists("aws-lc-sys") && !lists(lacks) && !lists("proptest"), "{sbom:#}");
         }
-        shell(&format!(
-            "archive=zke-$VERSION-linux-{architecture}.tar.gz
-            tar -xOf $archive zke | cmp - ../{architecture}/zke
-            grep -A2 'arch: {architecture}' zke.yaml | grep -A1 /$archive | grep $(sha256sum $archive | cut -c-64)"
+        for (system, programs) in [("linux", ".."), ("darwin", "../macos")] {
+            shell(&format!(
+            "archive=zke-$VERSION-{system}-{architecture}.tar.gz
+                tar -xOf $archive zke | cmp - {programs}/{architecture}/zke
+                grep -A2 'os: {system}, arch: {architecture}' zke.yaml | grep -A1 /$archive | grep $(sha256sum $archive | cut -c-64)"
         ))?;
+        }
     }
     Ok(())
 }
@@ -95,6 +97,12 @@ fn release(folder: &Path, machines: [(&str, u8); 2]) -> Result<()> {
             fs::write(folder.join(architecture).join(program), header)?;
         }
     }
+    for (architecture, processor) in [("amd64", 7), ("arm64", 12)] {
+        let folder = folder.join("macos").join(architecture);
+        fs::create_dir_all(&folder)?;
+        fs::write(folder.join("zke"), [0xcf, 0xfa, 0xed, 0xfe, processor, 0, 0, 1])?;
+    }
     let xtask = Program::new(env!("CARGO_BIN_EXE_xtask")).within(LIMIT);
-    xtask.args(["release", "--programs"]).arg(folder).arg("--output").arg(folder).run()
+    let xtask = xtask.args(["release", "--macos"]).arg(folder.join("macos"));
+    xtask.arg("--programs").arg(folder).arg("--output").arg(folder).run()
 }

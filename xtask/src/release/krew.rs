@@ -1,5 +1,6 @@
 //! The archives of the command line, and the manifest with which krew installs them as `kubectl zke`.
 
+use std::iter::repeat;
 use std::path::Path;
 
 use anyhow::Result;
@@ -9,7 +10,8 @@ use zke_kit::program::Program;
 use super::{Build, COMMAND_LINE, REPOSITORY, VERSION, write};
 use crate::folder::Folder;
 
-pub fn pack(checkout: &Checkout, builds: &[Build], folder: &Path) -> Result<()> {
+/// Packs the builds of each operating system, which has the name that krew uses.
+pub fn pack(checkout: &Checkout, systems: &[(&str, &[Build])], folder: &Path) -> Result<()> {
     let mut manifest = format!(
         "apiVersion: krew.googlecontainertools.github.com/v1alpha2
 kind: Plugin
@@ -26,9 +28,9 @@ spec:
 "
     );
     let (scratch, sbom) = (Folder::create(&std::env::temp_dir())?, format!("{COMMAND_LINE}.cdx.json"));
-    for build in builds {
+    for (system, build) in systems.iter().flat_map(|(system, builds)| repeat(system).zip(*builds)) {
         let architecture = build.architecture.name();
-        let archive = format!("{COMMAND_LINE}-{VERSION}-linux-{architecture}.tar.gz");
+        let archive = format!("{COMMAND_LINE}-{VERSION}-{system}-{architecture}.tar.gz");
         write(&scratch.path().join(&sbom), build.libraries.sbom(COMMAND_LINE))?;
         // Without times and owners, the same files give the same archive.
         let mut tar = Program::new("tar")
@@ -53,7 +55,7 @@ spec:
         let sha256 = sum.split(' ').next().unwrap_or_default();
         manifest += &format!(
             "  - selector:
-      matchLabels: {{os: linux, arch: {architecture}}}
+      matchLabels: {{os: {system}, arch: {architecture}}}
     uri: {REPOSITORY}/releases/download/v{VERSION}/{archive}
     sha256: {sha256}
     bin: {COMMAND_LINE}

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use zke_kit::build::cargo;
 use zke_kit::checkout::Checkout;
 
-use super::{Architecture, PROGRAMS, VERSION};
+use super::{PROGRAMS, VERSION};
 
 /// Time limit for `cargo tree`, which may have to download the crates, or wait for another Cargo that does.
 const LIMIT: Duration = Duration::from_secs(900);
@@ -25,7 +25,7 @@ struct Crate {
 }
 
 impl Libraries {
-    pub fn list(checkout: &Checkout, architecture: Architecture, features: &[&str]) -> Result<Self> {
+    pub fn list(checkout: &Checkout, target: &str, features: &[&str]) -> Result<Self> {
         let tree = cargo(checkout)
             .args([
                 "tree",
@@ -34,7 +34,7 @@ impl Libraries {
                 "--prefix=depth",
                 "--format=|{p}|{l}|",
             ])
-            .args(["--target", architecture.target()])
+            .args(["--target", target])
             .args(features)
             .args(PROGRAMS.iter().flat_map(|program| ["--package", program]));
         Self::parse(&tree.within(LIMIT).output()?).context("parse the output of `cargo tree`")
