@@ -7,6 +7,8 @@ permissions: {contents: read}
 jobs:
   test:
     uses: ./.github/workflows/test.yaml
+  platforms:
+    uses: ./.github/workflows/platforms.yaml
   long:
     strategy:
       fail-fast: false
@@ -14,6 +16,8 @@ jobs:
         stage:
         - features
         - fuzz
+        - macos
+        - arm64
         - life-cycle
         - install
         - git-ops
@@ -28,6 +32,7 @@ jobs:
         - take-over
         - pravega
         - kerberos
+        - dockerfile
         - click-house
         - simulation
         - kazoo
@@ -49,6 +54,7 @@ jobs:
     # The upgrade stages build released commits.
     - uses: actions/checkout@v5
       with: {persist-credentials: false, fetch-depth: 0}
+    - uses: ./.github/actions/prepare
     - uses: actions/setup-go@v6
       with: {go-version-file: e2e/kubernetes/go.mod, cache: false}
     # With --only, a stage that cannot run is a failure.

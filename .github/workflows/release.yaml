@@ -13,8 +13,12 @@ jobs:
     steps:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
+    - uses: ./.github/actions/prepare
+    # platforms.yaml has built these programs.
+    - uses: actions/download-artifact@v5
+      with: {pattern: zke-macos-*, merge-multiple: true, path: target/macos}
     # The installation of the cross compiler needs root.
-    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release --profile pgo --kerberos
+    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release --profile pgo --kerberos --macos target/macos
     # skopeo and Helm read Docker's login.
     - uses: docker/login-action@v3
       with:

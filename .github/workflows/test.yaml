@@ -12,6 +12,7 @@ jobs:
     steps:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
+    - uses: ./.github/actions/prepare
     - uses: actions/setup-go@v6
       with: {go-version-file: e2e/kubernetes/go.mod, cache: false}
     # The local Kubernetes needs root.

@@ -171,11 +171,17 @@ impl Cluster {
             if known.is_ok_and(|list| list.contains(&archive.digest)) {
                 continue;
             }
-            let import =
-                self.ctr(node)?.args(["images", "import", "--snapshotter", &self.snapshotter()?, "-"]);
-            import.input(archive.bytes.clone()).run().with_context(|| format!("import {}", image.name()))?;
+            self.load(node, archive.bytes.clone()).with_context(|| format!("import {}", image.name()))?;
         }
         Ok(())
+    }
+
+    /// Gives a node the images of an archive, in the format of OCI or of `docker save`.
+    pub fn load(&self, node: NodeNumber, archive: Vec<u8>) -> Result<()> {
+        self.ctr(node)?
+            .args(["images", "import", "--snapshotter", &self.snapshotter()?, "-"])
+            .input(archive)
+            .run()
     }
 
     /// Gives an imported image another name, like another tag in a registry.

@@ -4,6 +4,7 @@ mod backup;
 mod certificates;
 mod clickhouse;
 mod clients;
+mod dockerfile;
 mod documents;
 mod ensemble;
 mod fields;

@@ -2,13 +2,14 @@
 //! one layer.
 
 mod compile;
+pub mod dockerfile;
 pub mod kerberos;
 pub mod quick;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use zke_e2e::image::{Archive, Image};
 use zke_kit::checkout::Checkout;
@@ -28,6 +29,10 @@ pub struct Images {
 
 /// Builds both programs and describes their images.
 pub fn build(checkout: &Checkout, profile: Profile, progress: &Progress) -> Result<Images> {
+    ensure!(
+        cfg!(target_os = "linux"),
+        "this command builds images only on Linux: use the Dockerfile, as docs/getting-started/install.md shows"
+    );
     describe(&compile(checkout, &[SERVER, OPERATOR], Architecture::here()?, profile, progress)?)
 }
 
@@ -55,10 +60,16 @@ pub struct Options {
     /// Build only the server image with Kerberos.
     #[arg(long)]
     kerberos: bool,
+    /// Test the Dockerfile instead: build it with buildah and without optimisation, and compare its images with these.
+    #[arg(long, exclusive = true)]
+    check_dockerfile: bool,
 }
 
 /// Builds the images and writes them to `target/image/*.tar`.
 pub fn write(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {
+    if options.check_dockerfile {
+        return dockerfile::check(checkout, progress);
+    }
     let images = if options.kerberos {
         vec![("zkd-kerberos", kerberos::describe(&kerberos::compile(checkout, options.profile, progress)?)?)]
     } else {

@@ -1,6 +1,7 @@
 //! The tests of the development commands, and of rules for the whole repository.
 
 mod bench;
+mod compiler;
 mod empty_cluster;
 mod gitops;
 mod install;

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod agreement;
+mod arm64;
 mod audit;
 mod backup;
 mod conversion;

@@ -11,7 +11,7 @@ use crate::program::Program;
 use crate::progress::Progress;
 
 /// Time limit that allows a cold build on two slow cores.
-const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
+pub(crate) const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 
 /// The variable that names a zkd for the tests, in place of the debug build. Tests that need the feature `fault`, or a
 /// dynamically linked program, ignore it.

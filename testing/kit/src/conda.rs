@@ -10,20 +10,38 @@ use crate::packages::install_programs;
 use crate::program::Program;
 use crate::progress::Progress;
 
-const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
+const CHANNEL: &str = "https://conda.anaconda.org/conda-forge";
 
-/// Time limit for downloading 80 MB over a slow connection.
+/// Time limit for downloading 170 MB over a slow connection.
 const DOWNLOAD_LIMIT: Duration = Duration::from_secs(900);
 
 const TOOLS: [(&str, &str); 4] = [("bzip2", "bzip2"), ("curl", "curl"), ("unzip", "unzip"), ("zstd", "zstd")];
 
 /// Puts the programs of `packages` into `folder`.
 pub fn download(name: &str, packages: &[Package], folder: &Path, progress: &Progress) -> Result<()> {
+    let channel = format!("{CHANNEL}/linux-64");
+    step(name, progress, || packages.iter().try_for_each(|package| package.install(&channel, folder)))
+}
+
+/// Puts all files of `packages` into `folder`. Each package is named by its platform, its file and its SHA-256.
+pub fn unpack(name: &str, packages: &[[&str; 3]], folder: &Path, progress: &Progress) -> Result<()> {
+    step(name, progress, || {
+        packages.iter().try_for_each(|[platform, file, sha256]| {
+            extract(
+                &format!("{CHANNEL}/{platform}"),
+                file,
+                sha256,
+                folder,
+                &["--exclude=share/doc".to_owned()],
+            )
+        })
+    })
+}
+
+fn step(name: &str, progress: &Progress, download: impl FnOnce() -> Result<()>) -> Result<()> {
     ensure!(cfg!(all(target_os = "linux", target_arch = "x86_64")), "the packages are for Linux on amd64");
     install_programs(&TOOLS, progress)?;
-    progress.step(&format!("get {name} from conda-forge"), |_| {
-        packages.iter().try_for_each(|package| package.install(CHANNEL, folder))
-    })
+    progress.step(&format!("get {name} from conda-forge"), |_| download())
 }
 
 /// A package of conda. `NAME.conda` is a zip archive whose member `pkg-NAME.tar.zst` has the programs. Older packages
@@ -44,28 +62,28 @@ impl Package {
     }
 
     fn install(&self, channel: &str, folder: &Path) -> Result<()> {
-        let scratch = tempfile::tempdir_in(folder).context("create a folder for the download")?;
-        let tool = |name| Program::new(name).directory(scratch.path()).within(DOWNLOAD_LIMIT);
-        let file = self.file;
-        let options = ["--fail", "--silent", "--show-error", "--location", "--retry", "2", "--remote-name"];
-        tool("curl")
-            .args(options)
-            .args(["--connect-timeout", "15"])
-            .arg(format!("{channel}/{file}"))
-            .run()?;
-        verify_sha256(&scratch.path().join(file), self.sha256)?;
-        let archive = match file.strip_suffix(".conda") {
-            Some(name) => {
-                let member = format!("pkg-{name}.tar.zst");
-                tool("unzip").args(["-q", file, &member]).run()?;
-                member
-            }
-            None => file.to_owned(),
-        };
-        let programs = self.programs.iter().map(|program| format!("bin/{program}"));
-        let extract = ["--extract", "--strip-components=1", "--file", &archive, "--directory"];
-        tool("tar").args(extract).arg(folder).args(programs).run()
+        let mut selection = vec!["--strip-components=1".to_owned()];
+        selection.extend(self.programs.iter().map(|program| format!("bin/{program}")));
+        extract(channel, self.file, self.sha256, folder, &selection)
     }
+}
+
+/// Downloads a package, and unpacks the files that `selection`, the last arguments of tar, selects.
+fn extract(channel: &str, file: &str, sha256: &str, folder: &Path, selection: &[String]) -> Result<()> {
+    let scratch = tempfile::tempdir_in(folder).context("create a folder for the download")?;
+    let tool = |name| Program::new(name).directory(scratch.path()).within(DOWNLOAD_LIMIT);
+    let options = ["--fail", "--silent", "--show-error", "--location", "--retry", "2", "--remote-name"];
+    tool("curl").args(options).args(["--connect-timeout", "15"]).arg(format!("{channel}/{file}")).run()?;
+    verify_sha256(&scratch.path().join(file), sha256)?;
+    let archive = match file.strip_suffix(".conda") {
+        Some(name) => {
+            let member = format!("pkg-{name}.tar.zst");
+            tool("unzip").args(["-q", file, &member]).run()?;
+            member
+        }
+        None => file.to_owned(),
+    };
+    tool("tar").args(["--extract", "--file", &archive, "--directory"]).arg(folder).args(selection).run()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 pub mod build;
 pub mod checkout;
 pub mod conda;
+pub mod cross;
 pub mod document;
 pub mod ensemble;
 pub mod java;

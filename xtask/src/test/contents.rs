@@ -54,6 +54,8 @@ const IGNORED: &[(Stage, &[&str])] = &[
     (TakeOver, &["cli::take_over::"]),
     (Pravega, &["e2e::pravega::"]),
     (Kerberos, &["e2e::kerberos::"]),
+    (Dockerfile, &["e2e::dockerfile::"]),
+    (Arm64, &["zkd::members::arm64::"]),
     (Torture, &["torture::"]),
     (Clients, &["e2e::clients::", "cli::take_over::page::"]),
     (ClickHouse, &["e2e::clickhouse::"]),

@@ -3,8 +3,6 @@
 use std::fs;
 
 use anyhow::{Context, Result};
-use rustix::fs::{Access, access};
-use rustix::thread::{CapabilitySet, capabilities};
 use zke_e2e::preflight;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::{Program, find};
@@ -42,16 +40,28 @@ pub struct Machine {
 
 impl Rights {
     fn observe() -> Self {
-        // apt changes to a user of its own, and sets the owners of files.
-        let for_apt = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::CHOWN;
-        let can_install = capabilities(None).is_ok_and(|sets| sets.effective.contains(for_apt))
-            && access("/usr/bin", Access::WRITE_OK).is_ok();
-        match (preflight::is_privileged(), can_install) {
+        match (preflight::is_privileged(), can_install()) {
             (true, _) => Self::Privileged,
             (false, true) => Self::Install,
             (false, false) => Self::User,
         }
     }
+}
+
+#[cfg(target_os = "linux")]
+fn can_install() -> bool {
+    use rustix::fs::{Access, access};
+    use rustix::thread::{CapabilitySet, capabilities};
+
+    // apt changes to a user of its own, and sets the owners of files.
+    let for_apt = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::CHOWN;
+    capabilities(None).is_ok_and(|sets| sets.effective.contains(for_apt))
+        && access("/usr/bin", Access::WRITE_OK).is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn can_install() -> bool {
+    false
 }
 
 impl Machine {
@@ -96,21 +106,25 @@ impl Machine {
                 Some("its build of SeaweedFS needs amd64".to_owned())
             }
             GitOps if !cfg!(target_arch = "x86_64") => Some("its build of Argo CD needs amd64".to_owned()),
+            Macos | Arm64 if !cfg!(all(target_os = "linux", target_arch = "x86_64")) => {
+                Some("its cross compiler needs Linux on amd64".to_owned())
+            }
             Upgrade | OldUpgrade if !self.has_releases => Some(
                 "it needs the released commits; in a shallow clone, run `git fetch --unshallow`".to_owned(),
             ),
             Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles
-            | Tasks | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos => {
+            | Tasks | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos | Dockerfile => {
                 privileges("the local Kubernetes")
             }
             Torture | PodBench | Disks | Tools => privileges("namespaces and mounts"),
-            Buckets | Stores | ClickHouse | Release => {
+            Buckets | Stores | ClickHouse | Release | Arm64 => {
                 (self.rights < Rights::Install).then(|| "it needs the right to install packages".to_owned())
             }
             Links | Dependencies | OtherLints | Kazoo => self.lacks(&[PYTHON]),
             Clients => self.lacks(&[PYTHON, JAVA]),
             Differences | Migration | ZookeeperTests => self.lacks(&[JAVA]),
             Console => self.lacks(&[PYTHON, CHROMIUM]),
+            Macos => self.lacks(&[PYTHON, UNPACKERS]),
             Fuzz => self.lacks(&[CPP]),
         }
     }

@@ -28,6 +28,10 @@ pub enum Stage {
     Features,
     /// Long: check that the fuzz targets compile.
     Fuzz,
+    /// Long: check that zkd, zke and xtask compile for macOS.
+    Macos,
+    /// Long: run an emulated arm64 member beside two native ones.
+    Arm64,
     /// Long: run the whole simulation, with its scripts and mutants.
     Simulation,
     /// Long: start and stop the local Kubernetes, also when a start is interrupted.
@@ -60,6 +64,8 @@ pub enum Stage {
     Pravega,
     /// Long: build zkd with Kerberos, and test it with a KDC, Kafka and the operator.
     Kerberos,
+    /// Long: build the Dockerfile with buildah, and run the quick start on its images.
+    Dockerfile,
     /// Run a few random seeds of the simulation.
     Seeds,
     /// Run the unit tests, and the tests of whole libraries.
@@ -146,9 +152,9 @@ impl Stage {
         use Stage::*;
         match self {
             Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features | Fuzz
-            | Simulation => Use::AllCores,
+            | Macos | Arm64 | Simulation => Use::AllCores,
             LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles | Tasks
-            | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos => Use::Kubernetes,
+            | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos | Dockerfile => Use::Kubernetes,
             Seeds => Use::SpareTime,
             Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
             | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Release
@@ -170,6 +176,7 @@ impl Stage {
                 | Self::TakeOver
                 | Self::Pravega
                 | Self::Kerberos
+                | Self::Dockerfile
         )
     }
 

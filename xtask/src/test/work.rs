@@ -6,12 +6,12 @@ use zke_kit::build::cargo;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
-use zke_kit::{packages, python};
+use zke_kit::{cross, packages, python};
 
 use super::programs::{self, Test};
 use super::stage::{LIMIT, Stage};
 use super::{contents, links, linters};
-use crate::image::{Profile, SERVER, kerberos, quick};
+use crate::image::{Profile, SERVER, dockerfile, kerberos, quick};
 use crate::{console, differences, gaps, kazoo, local, migration, torture, up};
 
 /// The checks of `deny.toml`. Advisories are not included, because a new one must not fail an
@@ -68,6 +68,8 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             run_cargo(checkout, &["check", "--locked", "--package=zkd", "--package=zke-operator"])
         }
         Stage::Fuzz => check_fuzz_targets(checkout, progress),
+        Stage::Macos => cross::check_for_macos(checkout, progress),
+        Stage::Arm64 => cross::zkd_for_arm64(checkout, progress).and_then(|_| each(1)),
         Stage::LifeCycle => {
             local::parts(checkout, progress)?;
             each(1)
@@ -115,6 +117,7 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             local::cluster_up(checkout, progress)?.import(&kerberos::describe(&zkd)?)?;
             on_cluster(2)
         }
+        Stage::Dockerfile => dockerfile::check(checkout, progress).and_then(|()| on_cluster(1)),
         Stage::ClickHouse | Stage::Release | Stage::Tools => each(1),
         Stage::Simulation => cargo_test(checkout, &["--test=sim"]),
         Stage::Seeds => {

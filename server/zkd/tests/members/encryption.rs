@@ -23,7 +23,7 @@ use crate::members::reconfig::{ENABLED, client, reconfig};
 use crate::members::streams::probe;
 
 /// Writes a self-signed certificate: one file with its key, and one without the key for trust stores.
-fn certificate(folder: &Path, name: &str, host: &str) {
+pub fn certificate(folder: &Path, name: &str, host: &str) {
     let certificate = Certified::self_signed(for_hosts(&[host]));
     fs::write(folder.join(format!("{name}.pem")), certificate.pem()).unwrap();
     fs::write(folder.join(format!("{name}-key.pem")), certificate.pem_with_key()).unwrap();
