@@ -2,10 +2,14 @@
 
 use std::fs;
 use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
+#[cfg(target_os = "linux")]
+use std::path::Path;
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
+#[cfg(target_os = "linux")]
 use procfs::ProcessCGroup;
+#[cfg(target_os = "linux")]
 use procfs::process::{MountInfo, Process};
 
 /// The present limit, which is huge if there is none. `None` if it cannot be read.
@@ -38,6 +42,7 @@ fn settings(folders: &[PathBuf], files: &[&str]) -> Vec<String> {
 }
 
 /// Returns the folders of the cgroup of this process and of its parents.
+#[cfg(target_os = "linux")]
 fn own_folders(controller: &str) -> Vec<PathBuf> {
     let found = Process::myself().and_then(|process| Ok((process.cgroups()?.0, process.mountinfo()?.0)));
     let (groups, mounts) = found.unwrap_or_default();
@@ -47,7 +52,13 @@ fn own_folders(controller: &str) -> Vec<PathBuf> {
         .collect()
 }
 
+#[cfg(not(target_os = "linux"))]
+fn own_folders(_controller: &str) -> Vec<PathBuf> {
+    Vec::new()
+}
+
 /// Returns the folders under `mount` of `group` and of its parents.
+#[cfg(target_os = "linux")]
 fn folders(controller: &str, group: &ProcessCGroup, mount: &MountInfo) -> Vec<PathBuf> {
     let is_mounted = match mount.fs_type.as_str() {
         "cgroup2" => group.hierarchy == 0,
@@ -59,6 +70,7 @@ fn folders(controller: &str, group: &ProcessCGroup, mount: &MountInfo) -> Vec<Pa
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use procfs::{FromBufRead as _, ProcessCGroups};
 

@@ -5,7 +5,6 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use procfs::process::Process;
 use zke_consensus::{MeasureMemory, Memory};
 use zke_front::admission::account::Accounts;
 use zke_front::admission::limits::Limits;
@@ -66,9 +65,18 @@ fn used_bytes() -> usize {
     if let Some((_, bytes)) = LAST.get().filter(|(at, _)| at.elapsed() < MEASUREMENT_LIFETIME) {
         return bytes;
     }
-    let pages = Process::myself().and_then(|process| process.statm());
-    let bytes =
-        pages.map_or(0, |pages| pages.resident.saturating_sub(pages.shared) * procfs::page_size()) as usize;
+    let bytes = measure();
     LAST.set(Some((Instant::now(), bytes)));
     bytes
+}
+
+#[cfg(target_os = "linux")]
+fn measure() -> usize {
+    let pages = procfs::process::Process::myself().and_then(|process| process.statm());
+    pages.map_or(0, |pages| pages.resident.saturating_sub(pages.shared) * procfs::page_size()) as usize
+}
+
+#[cfg(not(target_os = "linux"))]
+fn measure() -> usize {
+    0
 }
