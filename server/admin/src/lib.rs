@@ -4,6 +4,7 @@
 //! fields. The roles are also used for the port between members. This crate makes no decisions:
 //! the server answers, and the operator's plan chooses the steps.
 
+pub mod briefing;
 pub mod follow;
 pub mod insight;
 pub mod roles;

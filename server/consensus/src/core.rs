@@ -45,7 +45,8 @@ pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) checks: Checks<R>,
     pub(crate) options: Options,
-    /// Notified when the process must restart because its disk now belongs to a different member.
+    /// Notified when the process must restart because its disk now belongs to a different member, or has a
+    /// conflicting history.
     pub(crate) restart: Notify,
     stopping: AtomicBool,
 }

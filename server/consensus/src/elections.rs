@@ -161,12 +161,12 @@ impl<R: AsyncRuntime> Core<R> {
     }
 
     /// Sends heartbeats or asks for votes when they are due. Returns when Raft has stopped, or when this disk is
-    /// retired, because no member answers a retired one.
+    /// retired or isolated, because it then reaches no other member.
     async fn run_election_timer(&self) {
         let (mut timer, mut backoff) = (Timer::default(), Backoff::default());
         let mut slept_ms = 0;
         let mut metrics = self.raft.server_metrics();
-        while !self.is_stopping() && !self.member.is_retired() {
+        while !self.is_stopping() && self.member.takes_part() {
             let step = async {
                 let seen = self.read_raft().await?;
                 let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;

@@ -26,8 +26,8 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::RwLock;
-use zke_storage::Disk;
-use zke_tree::{Command, Configuration, LogIndex, Origin, State};
+use zke_storage::{Disk, StorageError};
+use zke_tree::{Command, Configuration, EnsembleId, LogIndex, Origin, State};
 
 use self::acceptor::Acceptor;
 use self::capture::{Archives, Capture};
@@ -86,12 +86,20 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Puts the parts of the member together and starts their tasks.
     fn run(opened: MemberParts<R>) -> MemberHandle<R> {
-        let MemberParts { core, addresses, promises, snapshots, sole_member, volume_watch, is_full } = opened;
+        let MemberParts { core, addresses, promises, history, snapshots, sole_member, volume_watch, is_full } =
+            opened;
         let (space, log_room) = (volume_watch.space.clone(), volume_watch.log_room.clone());
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
         let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), sole_member);
         let leadership = Arc::new(leadership);
+        let serving =
+            Arc::new(ServingState::new(core.clone(), barriers.clone(), volume_watch.flushes.clone()));
+        if history.is_final() {
+            serving.review();
+        }
         let acceptor = Arc::new(Acceptor {
+            history,
+            serving: serving.clone(),
             core: core.clone(),
             leadership: leadership.clone(),
             promises: promises.clone(),
@@ -100,11 +108,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             log_room: log_room.clone(),
         });
         let parts = Arc::new(Parts {
-            serving: Arc::new(ServingState::new(
-                core.clone(),
-                barriers.clone(),
-                volume_watch.flushes.clone(),
-            )),
+            serving,
             archives: Archives::new(snapshots),
             stalls: Stalls::new(volume_watch.flushes.clone()),
             core,
@@ -259,7 +263,19 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Captures the current state while clients continue to write. Only one capture runs at a time.
     pub async fn capture(&self) -> Result<Capture, AdminError> {
-        self.parts.archives.capture(&self.parts.core, &self.parts.barriers).await
+        let Parts { archives, core, barriers, acceptor, .. } = &*self.parts;
+        archives.capture(core, barriers, &acceptor.history).await
+    }
+
+    /// Notes on the disk how much of the log is committed, so that the next process can protect it from a leader with
+    /// another history. Call this regularly, on a thread that may block.
+    pub fn record_history(&self) -> Result<(), StorageError> {
+        self.parts.acceptor.history.record()
+    }
+
+    /// Serves no clients while the disk belongs to one of these ensembles. Replaces the list of the previous call.
+    pub fn fence(&self, ensembles: Vec<EnsembleId>) {
+        self.parts.serving.fence(ensembles);
     }
 
     /// Waits until the entry at `index` is applied here.
@@ -327,8 +343,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
     }
 
-    /// Completes when this process must restart: its retired disk was asked to join again, or its blank disk
-    /// was given the data of an archive.
+    /// Completes when this process must restart: its retired disk was asked to join again, its blank disk
+    /// was given the data of an archive, or its history conflicts with the leader's.
     pub async fn restart_wanted(&self) {
         self.parts.core.restart.notified().await;
     }

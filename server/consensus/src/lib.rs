@@ -19,6 +19,7 @@ mod elections;
 #[cfg(feature = "fault")]
 mod fault;
 mod handle;
+mod history;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
 mod leadership;

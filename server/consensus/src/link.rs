@@ -92,7 +92,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         let mut touches = Touches::default();
         let mut logged_refusal = None;
         let mut metrics = self.core.raft.server_metrics();
-        while !self.core.is_stopping() && !self.core.member.is_retired() {
+        while !self.core.is_stopping() && self.core.member.takes_part() {
             let Some((leader, address)) = self.leader_address() else {
                 if metrics.changed().await.is_err() {
                     return;

@@ -7,6 +7,7 @@
 //! [`Role::may_open`].
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use zke_admin::roles::Role;
@@ -26,6 +27,7 @@ pub struct Member {
     newest_apply_level: u32,
     identity: Mutex<Identity>,
     keep: Persist,
+    is_isolated: AtomicBool,
 }
 
 impl Member {
@@ -36,7 +38,14 @@ impl Member {
         identity: Identity,
         keep: Persist,
     ) -> Member {
-        Member { name, joins_by_itself, newest_apply_level, identity: Mutex::new(identity), keep }
+        Member {
+            name,
+            joins_by_itself,
+            newest_apply_level,
+            identity: Mutex::new(identity),
+            keep,
+            is_isolated: AtomicBool::new(false),
+        }
     }
 
     pub fn name(&self) -> &str {
@@ -132,8 +141,29 @@ impl Member {
         self.identity.lock().state.has_left()
     }
 
+    /// Ends this member's part in Raft, because its history conflicts with a leader's: see [`crate::history`]. It then
+    /// does not even learn of its own removal, after which its files could be set aside.
+    pub fn isolate(&self) {
+        self.is_isolated.store(true, Ordering::Release);
+    }
+
+    pub fn is_isolated(&self) -> bool {
+        self.is_isolated.load(Ordering::Acquire)
+    }
+
+    /// Whether this member neither was removed nor is isolated.
+    pub fn takes_part(&self) -> bool {
+        !self.is_retired() && !self.is_isolated()
+    }
+
+    fn expect_allowed(&self, kind: StreamKind) -> Result<(), Refusal> {
+        let only_asks = matches!(kind, StreamKind::Probe | StreamKind::Survey);
+        if self.is_isolated() && !only_asks { Err(Refusal::HistoryConflict) } else { Ok(()) }
+    }
+
     /// The hello of a stream to `to`.
     pub fn hello(&self, kind: StreamKind, to: MemberId) -> io::Result<Hello> {
+        self.expect_allowed(kind)?;
         let identity = self.identity.lock();
         let blank =
             || io::Error::new(io::ErrorKind::NotConnected, "this disk is blank: it has no ensemble yet");
@@ -170,6 +200,7 @@ impl Member {
 
     /// Checks a hello. A blank disk joins the ensemble of the sender if it may.
     pub fn check_hello(&self, hello: &Hello, known: SenderInfo<'_>) -> Result<(), Refusal> {
+        self.expect_allowed(hello.kind)?;
         let verdict = judge(hello, &self.identity.lock(), self.joins_by_itself, known)?;
         if let Some(ensemble) = verdict {
             self.adopt(ensemble, DiskState::Joining).map_err(|error| match error {

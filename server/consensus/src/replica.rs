@@ -186,6 +186,17 @@ impl Replica {
         self.applied.lock().clone()
     }
 
+    /// The last applied entry. It changes before the summary does.
+    pub(crate) fn last_applied(&self) -> Option<RaftLogId> {
+        self.applied.lock().0
+    }
+
+    /// The origin and the sequence number of the last command since this process loaded a snapshot.
+    pub(crate) fn last_command(&self) -> Option<(Origin, u64)> {
+        let summary = self.summary();
+        summary.last_origin.map(|origin| (origin, summary.mark(origin)))
+    }
+
     /// The current [`Age`] of the ensemble: the clock for TTL nodes. `None` before apply level 2, which starts this clock.
     pub fn age(&self) -> Option<Age> {
         self.age.now()
@@ -325,8 +336,8 @@ impl Replica {
         assert!(index >= state.applied().0, "Raft installs only snapshots that are ahead of what is applied");
         *state = installed;
         self.age.set(state.now().age);
-        *self.summary.lock() = StateSummary::of(&state);
         *self.applied.lock() = applied;
+        *self.summary.lock() = StateSummary::of(&state);
         self.installs.fetch_add(1, Ordering::AcqRel);
         self.is_loading.store(false, Ordering::Release);
         self.observer.replaced(&state);

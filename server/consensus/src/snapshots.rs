@@ -4,6 +4,7 @@
 //! The storage crate defines the file format and makes files durable, and the tree crate defines the content.
 //! This module connects both to openraft.
 
+pub(crate) mod continuity;
 mod loading;
 pub(crate) mod pace;
 mod pending;
@@ -24,7 +25,7 @@ use zke_storage::{
     Disk, DiskFile, LogId, SnapshotFingerprint, SnapshotMeta, SnapshotReader, SnapshotReceiver,
     SnapshotSource, SnapshotStore, SnapshotWriter, StorageError, delete_set_aside,
 };
-use zke_tree::State;
+use zke_tree::{Origin, State};
 use zke_wire::Zxid;
 
 use self::pace::SnapshotPace;
@@ -298,11 +299,15 @@ impl Incoming {
         Ok(Incoming { file, snapshot })
     }
 
-    /// Checks the whole file, and keeps it if it is what the sender announced.
-    pub(crate) async fn finish(self, announced: &RaftSnapshotMeta) -> io::Result<SnapshotHandle> {
+    /// Checks the whole file, and keeps it if it is what the sender announced and contains `commands`.
+    pub(crate) async fn finish(
+        self,
+        announced: &RaftSnapshotMeta,
+        commands: Vec<(Origin, u64)>,
+    ) -> io::Result<SnapshotHandle> {
         let Incoming { file, snapshot } = self;
         let announced = announced.clone();
-        snapshot.transfers.run(move || file.finish(&announced)).await??;
+        snapshot.transfers.run(move || file.finish(&announced, &commands)).await??;
         Ok(snapshot)
     }
 }
@@ -317,7 +322,7 @@ trait DynSnapshotSource: Send + Sync {
 trait DynSnapshotReceiver: Send {
     fn offset(&self) -> u64;
     fn write(&mut self, bytes: &[u8]) -> io::Result<()>;
-    fn finish(self: Box<Self>, announced: &RaftSnapshotMeta) -> io::Result<()>;
+    fn finish(self: Box<Self>, announced: &RaftSnapshotMeta, commands: &[(Origin, u64)]) -> io::Result<()>;
 }
 
 /// Appends the next bytes of a snapshot. Returns true if there are no more.
@@ -422,11 +427,15 @@ impl<D: Disk> DynSnapshotReceiver for SnapshotReceiver<D> {
         SnapshotReceiver::write(self, bytes).map_err(io::Error::other)
     }
 
-    fn finish(self: Box<Self>, announced: &RaftSnapshotMeta) -> io::Result<()> {
+    fn finish(self: Box<Self>, announced: &RaftSnapshotMeta, commands: &[(Origin, u64)]) -> io::Result<()> {
         let received = SnapshotReceiver::verify(*self).map_err(io::Error::other)?;
         if to_raft(received.meta())? != *announced {
             received.discard();
             return Err(io::Error::other("the snapshot from the leader differs from the announced one"));
+        }
+        if continuity::lacks_any(received.read().map_err(io::Error::other)?, commands)? {
+            received.discard();
+            return Err(io::Error::other(continuity::LacksCommands));
         }
         received.publish().map(|_| ()).map_err(io::Error::other)
     }

@@ -21,7 +21,7 @@ use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
-use tower::Layer as _;
+use tower::{Layer as _, Service as _};
 
 use crate::accepted::AcceptedSocket;
 use crate::listener::{Admitted, Listener};
@@ -35,6 +35,25 @@ pub const CONNECTIONS_MAX: usize = 128;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 /// Time limit for finishing pending responses when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Routes that can be replaced while they are served, also for open connections.
+#[derive(Clone, Default)]
+pub struct Switch(Arc<Mutex<Router>>);
+
+impl Switch {
+    pub fn set(&self, routes: Router) {
+        *self.0.lock() = routes;
+    }
+
+    /// Returns a router that passes each request to the current routes.
+    pub fn router(&self) -> Router {
+        let current = Arc::clone(&self.0);
+        Router::new().fallback(move |request: Request| {
+            let mut routes = current.lock().clone();
+            routes.call(request)
+        })
+    }
+}
 
 /// Serves until `stop` completes. Routes get the caller's address as `ConnectInfo<SocketAddr>`.
 pub async fn serve(socket: TcpListener, router: Router, stop: impl Future<Output = ()>) {

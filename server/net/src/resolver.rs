@@ -3,6 +3,8 @@
 //! Every new connection still starts a lookup, because pods change their addresses. The last address is used only if
 //! that lookup fails or is slow. It may belong to another server by then: the hello and the certificate detect that.
 //! Only the names of the current members are remembered.
+//!
+//! The operator also announces the addresses of pods. They count like a lookup, so a new process or pod needs no DNS either.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,6 +40,8 @@ pub struct Resolver {
     names: Mutex<BTreeMap<String, Arc<Name>>>,
     /// The members whose host is an IP address, and needs no lookup.
     literals: Mutex<Vec<IpAddr>>,
+    /// The argument of the last call of [`Resolver::announce`].
+    announced: Mutex<BTreeMap<String, IpAddr>>,
     lookup: Lookup,
 }
 
@@ -52,10 +56,35 @@ struct Name {
 
 #[derive(Clone, Default)]
 struct Known {
-    /// The result of the last successful lookup.
+    /// The addresses to connect to.
     sockets: Vec<SocketAddr>,
+    /// The result of the last successful lookup.
+    resolved: Vec<SocketAddr>,
+    /// The announced address, unless the result of the lookups has changed since. A cache may repeat an outdated result.
+    announced: Option<SocketAddr>,
     /// The error of the last lookup, if it failed.
     failure: Option<String>,
+}
+
+impl Known {
+    fn on_lookup(&mut self, found: io::Result<Vec<SocketAddr>>) {
+        match found {
+            Ok(sockets) => {
+                let announced = self.announced.filter(|_| sockets == self.resolved);
+                *self = Known { resolved: sockets.clone(), sockets, announced, failure: None };
+            }
+            Err(error) => {
+                self.failure = Some(error.to_string());
+                self.use_announced();
+            }
+        }
+    }
+
+    fn use_announced(&mut self) {
+        if let Some(socket) = self.announced.filter(|socket| !self.sockets.contains(socket)) {
+            self.sockets = vec![socket];
+        }
+    }
 }
 
 impl Default for Resolver {
@@ -63,6 +92,7 @@ impl Default for Resolver {
         Resolver {
             names: Mutex::default(),
             literals: Mutex::default(),
+            announced: Mutex::default(),
             lookup: |address| Ok(host_and_port(address)?.to_socket_addrs()?.collect()),
         }
     }
@@ -79,7 +109,13 @@ impl Resolver {
         let mut names = self.names.lock();
         names.retain(|address, _| addresses.contains(address));
         for address in addresses {
-            let name = names.entry(address).or_insert_with_key(|address| Name::new(address.clone()));
+            let name = names.entry(address).or_insert_with_key(|address| {
+                let name = Name::new(address.clone());
+                if let Some(ip) = self.announced.lock().get(address) {
+                    name.announce(*ip);
+                }
+                name
+            });
             let interval =
                 if name.known.borrow().failure.is_some() { FAILED_INTERVAL } else { REFRESH_INTERVAL };
             let started = *name.started.lock();
@@ -89,6 +125,18 @@ impl Resolver {
         }
     }
 
+    /// Sets the IP addresses to use while lookups fail or are slow, by `host:port`. An unchanged one is no news, and
+    /// replaces no later lookup.
+    pub fn announce(&self, addresses: BTreeMap<String, IpAddr>) {
+        let (names, mut announced) = (self.names.lock(), self.announced.lock());
+        for (address, name) in names.iter() {
+            if let Some(ip) = addresses.get(address).filter(|ip| announced.get(address) != Some(ip)) {
+                name.announce(*ip);
+            }
+        }
+        *announced = addresses;
+    }
+
     /// Starts a lookup if `address` is remembered. Does not wait for it.
     pub fn refresh(&self, address: &str) {
         if let Some(name) = self.name(address) {
@@ -96,7 +144,7 @@ impl Resolver {
         }
     }
 
-    /// The result of the last successful lookup of `address`. Empty if there is none.
+    /// The last resolved or announced IP addresses of `address`. Empty if there is none.
     pub fn last(&self, address: &str) -> Vec<SocketAddr> {
         self.name(address).map(|name| name.known.borrow().sockets.clone()).unwrap_or_default()
     }
@@ -116,7 +164,7 @@ impl Resolver {
         let wait = if known.borrow().sockets.is_empty() { Duration::MAX } else { LOOKUP_WAIT };
         let _ = timeout(wait, known.changed()).await;
         loop {
-            let Known { sockets, failure } = known.borrow_and_update().clone();
+            let Known { sockets, failure, .. } = known.borrow_and_update().clone();
             if sockets.is_empty() {
                 return Err(io::Error::other(
                     failure.unwrap_or_else(|| "the name has no address".to_owned()),
@@ -150,6 +198,14 @@ impl Name {
         })
     }
 
+    fn announce(&self, ip: IpAddr) {
+        let Ok((_, port)) = host_and_port(&self.address) else { return };
+        self.known.send_modify(|known| {
+            known.announced = Some(SocketAddr::new(ip, port));
+            known.use_announced();
+        });
+    }
+
     fn start_lookup(self: &Arc<Self>, lookup: Lookup) {
         let Ok(permit) = self.lookups.clone().try_acquire_owned() else { return };
         *self.started.lock() = Some(Instant::now());
@@ -165,10 +221,7 @@ impl Name {
             {
                 tracing::info!(address = %name.address, %error, "cannot resolve a member; using its last address");
             }
-            name.known.send_modify(|known| match found {
-                Ok(sockets) => *known = Known { sockets, failure: None },
-                Err(error) => known.failure = Some(error.to_string()),
-            });
+            name.known.send_modify(|known| known.on_lookup(found));
         });
     }
 }
@@ -233,5 +286,37 @@ mod tests {
         resolver.keep(vec!["10.0.0.1:2888".to_owned()]);
         assert!(resolver.last(NAME).is_empty());
         assert!(resolver.knows([10, 0, 0, 1].into()) && !resolver.knows(new.ip()));
+    }
+
+    #[tokio::test]
+    async fn a_name_that_was_never_resolved_is_reached_at_its_announced_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = listener.local_addr().unwrap();
+        let address = format!("zk-1:{}", socket.port());
+        let resolver = Resolver { lookup: |_| Err(io::Error::other("no DNS")), ..Resolver::default() };
+        resolver.announce([(address.clone(), socket.ip())].into());
+        resolver.keep(vec![address.clone()]);
+        assert_eq!(resolver.connect(&address).await.unwrap().peer_addr().unwrap(), socket);
+    }
+
+    #[test]
+    fn without_dns_the_address_that_changed_last_is_used() {
+        let at = |host: u8| SocketAddr::from(([127, 0, 0, host], 2888));
+        let (resolver, name) = (Resolver::default(), Name::new(NAME.to_owned()));
+        resolver.names.lock().insert(NAME.to_owned(), name.clone());
+        let announce = |host| resolver.announce([(NAME.to_owned(), at(host).ip())].into());
+        let resolve_then_fail = |host| {
+            name.known.send_modify(|known| known.on_lookup(Ok(vec![at(host)])));
+            assert_eq!(resolver.last(NAME), [at(host)]);
+            name.known.send_modify(|known| known.on_lookup(Err(io::Error::other("no DNS"))));
+        };
+        resolve_then_fail(1);
+        announce(2);
+        assert_eq!(resolver.last(NAME), [at(2)]);
+        resolve_then_fail(1);
+        assert_eq!(resolver.last(NAME), [at(2)], "a cache has repeated the old address");
+        resolve_then_fail(3);
+        announce(2);
+        assert_eq!(resolver.last(NAME), [at(3)], "the operator has missed a change");
     }
 }

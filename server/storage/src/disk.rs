@@ -161,10 +161,24 @@ pub fn replace_file(disk: &impl Disk, name: &str, content: &[u8]) -> Result<(), 
         _ => {}
     }
     let file = disk.create(&unfinished).map_err(failed("create"))?;
-    file.write_at(0, content).map_err(failed("write"))?;
+    write_content(&file, name, content)?;
     file.sync_data().map_err(failed("sync"))?;
     disk.rename(&unfinished, name).map_err(failed("replace"))?;
     disk.sync_dir().map_err(failed("sync the directory of"))
+}
+
+/// Replaces the content of the file `name` by one of the same length, without a sync. After a crash, the file may have
+/// any content. A missing file is created.
+pub(crate) fn overwrite_file(disk: &impl Disk, name: &str, content: &[u8]) -> Result<(), StorageError> {
+    match disk.open(name) {
+        Ok(file) => write_content(&file, name, content),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => replace_file(disk, name, content),
+        Err(error) => Err(StorageError::io("open", name, error)),
+    }
+}
+
+fn write_content(file: &impl DiskFile, name: &str, content: &[u8]) -> Result<(), StorageError> {
+    file.write_at(0, content).map_err(|source| StorageError::io("write", name, source))
 }
 
 /// Reads a small file. Returns `None` if it does not exist. Reads at most `limit` bytes.

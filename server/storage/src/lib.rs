@@ -21,6 +21,7 @@ mod codec;
 pub mod disk;
 mod error;
 pub mod founding;
+mod history;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
 pub mod identity;
@@ -33,6 +34,7 @@ pub mod snapshot;
 pub use archive::{ArchiveError, ArchiveHeader, ArchiveReader, ArchiveWriter};
 pub use disk::{Disk, DiskFile, FlushTimes, Flushes, ReadOnlyDisk, RealDisk, SimDisk};
 pub use error::StorageError;
+pub use history::HistoryNote;
 pub use identity::{DiskState, Identity};
 pub use log::{
     Done, Entry, Flush, Log, LogDriver, LogId, LogInline, LogInspection, LogOptions, LogReader, LogThread,

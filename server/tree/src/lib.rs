@@ -48,6 +48,7 @@ pub use migration::new_ensemble::{FIRST_INDEX, NewEnsembleError};
 pub use migration::stored::StoredNode;
 pub use snapshot::Snapshot;
 pub use snapshot::check::SnapshotCheck;
+pub use snapshot::marks::SnapshotMarks;
 pub use snapshot::nodes::{NodeReader, Pass, SnapshotNode};
 pub use snapshot::restore::{CorruptSnapshot, SnapshotReader};
 pub use snapshot::size::RestoredSize;

@@ -9,6 +9,7 @@
 //! the file.
 
 pub(crate) mod check;
+pub(crate) mod marks;
 pub(crate) mod nodes;
 pub(crate) mod restore;
 pub(crate) mod size;

@@ -208,6 +208,7 @@ impl Service {
             low_on_space: status.low_on_space,
             short_of: short_of.into(),
             follow: follow.and_then(|follow| serde_json::to_string(&follow).ok()).unwrap_or_default(),
+            history_conflict: status.history_conflict,
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),
             apply_level: status.apply_level,

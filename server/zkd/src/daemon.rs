@@ -1,6 +1,8 @@
 //! The state of this process besides its clients' connections, for the listener and for monitoring.
 
+pub(crate) mod briefing;
 pub mod cached_stats;
+pub(crate) mod history_note;
 pub(crate) mod insight;
 pub(crate) mod recent;
 

@@ -7,14 +7,14 @@ use std::backtrace::{Backtrace, BacktraceStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use zke_consensus::runtime::clock::SystemClock;
-use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
+use zke_consensus::transport::grpc::{GrpcTransport, SharedTransport};
 use zke_consensus::{Drivers, MemberHandle, Options, Setup, StartError, TokioRuntime, serve_members};
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -27,12 +27,13 @@ use zke_tree::newest_apply_level;
 use crate::access::Access;
 use crate::admin::{self, Disk, Front};
 use crate::config::{Config, Loaded};
-use crate::daemon::Daemon;
+use crate::daemon::{Daemon, briefing, history_note};
 use crate::existing_data::neighbours::Neighbours;
 use crate::existing_data::recovery::finish_recovery;
 use crate::existing_data::{conversion, keeper_node, old_data};
 use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
-use crate::monitoring::{http, metrics};
+use crate::monitoring::http::HttpPort;
+use crate::monitoring::metrics;
 use crate::ports::accept::PortProtocol;
 use crate::ports::{listener, peer_port, reconfig_ports};
 use crate::process::shutdown::StopReason;
@@ -140,9 +141,13 @@ async fn serve(
     let (disk, log_disk) =
         open_disks(&config).context("cannot open the data directory").context("cannot start this server")?;
     stats.flushes.get_or_init(|| log_disk.flushes());
+    let http = HttpPort::loading(config.admin_http.as_ref(), [disk.clone(), log_disk.clone()]).await;
+    let mut http = http.context("cannot render the metrics")?;
+    let transport = GrpcTransport::new(security.clone());
     let started = match finish_recovery(&disk, &log_disk, members.own_node()) {
         Ok(()) => {
-            let setup = setup(&config, &members, disk.clone(), log_disk, Arc::clone(&hub), security.clone());
+            let setup =
+                setup(&config, &members, disk.clone(), log_disk, Arc::clone(&hub), Arc::clone(&transport));
             let starting = raft.spawn(MemberHandle::start(setup));
             // The disk is safe at every point of a start, as after a crash.
             let Some(started) = signalled.run_until_cancelled(starting).await else {
@@ -155,7 +160,7 @@ async fn serve(
     let member = match started {
         Ok(member) => member,
         Err(StartError::Storage(error)) if error.damage().is_some() && members.managed().is_some() => {
-            return serve_corrupt(&config, &members, &disk, error, signalled).await;
+            return serve_corrupt(&config, &members, &disk, error, &http, signalled).await;
         }
         Err(StartError::Storage(error @ (StorageError::Missing { .. } | StorageError::Foreign { .. }))) => {
             return Err(error).context(format!(
@@ -168,6 +173,8 @@ async fn serve(
         }
         Err(error) => return Err(error).context("cannot start this server"),
     };
+    let briefed = briefing::follow(&config, member.clone(), transport.resolver());
+    let Some(()) = signalled.run_until_cancelled(briefed).await else { return Ok(StopReason::Stopped) };
     let (disk_member, known) = (member.status().identity.member, member.members().await);
     let answer_peers = || {
         if let Some(peers) = peers {
@@ -187,7 +194,7 @@ async fn serve(
     let wait_max_ms = i64::from(config.client_options.tick_ms) * i64::from(config.init_limit_ticks);
     let wait_max = Duration::from_millis(wait_max_ms.unsigned_abs());
     raft.spawn(first_start(member.clone(), members.clone(), Neighbours::of(&config), wait_max));
-    let stop = CancellationToken::new();
+    let noting = tokio::spawn(history_note::keep_current(member.clone()));
     if config.audit {
         let audit = Audit::start(Arc::clone(&stats)).context("cannot start the thread of the audit log")?;
         audit.server("serverStart");
@@ -214,7 +221,7 @@ async fn serve(
     let proposer = member.clone();
     let workers = Workers::start(move || proposer.send_queued());
     let workers = Arc::new(workers.context("cannot start the threads that serve clients")?);
-    let http = tokio::spawn(http::run(Arc::clone(&daemon), stop.clone()));
+    http.running(&daemon).await;
     let mut accepting = JoinSet::new();
     for (socket, protocol) in client_ports {
         accepting.spawn(listener::run(socket, protocol, Arc::clone(&daemon), Arc::clone(&workers)));
@@ -250,7 +257,12 @@ async fn serve(
     while let Some(ended) = accepting.join_next().await {
         ended.context("serving clients failed")?;
     }
-    if tokio::time::timeout(SHUTDOWN_DEADLINE, member.shutdown()).await.is_err() {
+    noting.abort();
+    let stopping = async {
+        member.shutdown().await;
+        history_note::write(member.clone()).await;
+    };
+    if tokio::time::timeout(SHUTDOWN_DEADLINE, stopping).await.is_err() {
         tracing::warn!("Raft did not stop in time, probably because the disk hangs: stopping anyway");
     }
     if let Some(audit) = clients.hub.audit.get() {
@@ -259,8 +271,7 @@ async fn serve(
             tracing::warn!("the last lines of the audit log are lost: they were not written in time");
         }
     }
-    stop.cancel();
-    http.await.context("serving HTTP failed")?;
+    http.close().await.context("serving HTTP failed")?;
     administration.abort();
     reset.map_or(Ok(()), |reset| reset.record(&disk))?;
     outcome
@@ -306,11 +317,12 @@ async fn serve_corrupt(
     members: &Membership,
     disk: &RealDisk,
     error: StorageError,
+    http: &HttpPort,
     signalled: &CancellationToken,
 ) -> anyhow::Result<StopReason> {
     tracing::error!(%error, "the disk is corrupt: only the admin API is available");
     let is_diverged = matches!(Identity::load(disk), Ok(Some(Identity { state: DiskState::Diverged, .. })));
-    let metrics = metrics::corrupt_text(is_diverged).context("cannot render the metrics")?;
+    http.corrupt(&error.to_string(), metrics::health_text(is_diverged).context("cannot render the metrics")?);
     let (resets, mut requested_resets) = mpsc::channel(1);
     let administration =
         admin::serve(Disk::Corrupt(error.to_string()), members.clone(), config.data_dir.clone(), resets);
@@ -318,7 +330,6 @@ async fn serve_corrupt(
         () = signalled.cancelled() => Ok(StopReason::Stopped),
         served = administration => served.map(|()| StopReason::Stopped),
         Some(reset) = requested_resets.recv() => Ok(reset.record(disk).map(|()| StopReason::Restart)?),
-        () = http::serve_corrupt(config.admin_http.as_ref(), error.to_string(), metrics) => bail!("cannot serve probes"),
     }
 }
 
@@ -343,7 +354,7 @@ fn setup(
     disk: RealDisk,
     log_disk: RealDisk,
     hub: Arc<Hub>,
-    security: Security,
+    transport: Arc<GrpcTransport>,
 ) -> Setup<RealDisk> {
     let managed = members.managed().is_some();
     let session_timeout_ms_min =
@@ -375,7 +386,7 @@ fn setup(
             newest_apply_level: newest_apply_level(),
         },
         drivers: Drivers::Threads,
-        transport: Arc::new(SharedTransport(GrpcTransport::new(security))),
+        transport: Arc::new(SharedTransport(transport)),
         clock: Arc::new(SystemClock),
         memory: crate::process::memory::measurement(config.client_options.limits, Arc::clone(&hub.accounts)),
         observer: hub,

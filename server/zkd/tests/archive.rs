@@ -2,11 +2,13 @@
 //! restore, and what is refused. Also `zkd inspect` and `zkd import`.
 
 mod beside_zookeeper;
+mod briefing;
 mod bucket;
 mod encrypted;
 mod import;
 mod in_place;
 mod inspect;
+mod lost_writes;
 mod managed;
 mod program;
 mod roles;

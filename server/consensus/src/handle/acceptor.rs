@@ -9,15 +9,20 @@ use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{AsyncRuntime, Snapshot};
+use zke_net::causes::chain;
 use zke_tree::MemberId;
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
 
 use crate::core::Core;
+use crate::history::{History, LeaderLog, Verdict};
 use crate::leadership::Leadership;
+use crate::link::serving::ServingState;
 use crate::member::SenderInfo;
 use crate::membership::probe::ProbeAnswer;
 use crate::membership::promises::Promises;
+use crate::raft::log_store::from_raft;
+use crate::snapshots::continuity::LacksCommands;
 use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Snapshots, transfer};
 use crate::space::Space;
@@ -40,6 +45,8 @@ const QUEUED_BYTES_MAX: usize = 512 << 10;
 pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) leadership: Arc<Leadership<R>>,
+    pub(crate) history: History,
+    pub(crate) serving: Arc<ServingState<R>>,
     pub(crate) promises: Arc<Promises>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) space: Arc<Space>,
@@ -128,11 +135,47 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let bytes = frame.len() as u64;
         let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
         match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
+            Ok(request) if !self.may_follow(&log_of(&request)) => {
+                tracing::debug!("closing a replication stream: its leader has another history");
+            }
             Ok(request) if self.wait_log_room(&request.entries, bytes).await => return Some(request),
             Ok(_) => tracing::debug!("closing a replication stream: the log has no room for the entries"),
             Err(error) => tracing::warn!(%error, "closing a replication stream: a request is invalid"),
         }
         None
+    }
+
+    /// Whether Raft may handle a request of this leader.
+    fn may_follow(&self, leader: &LeaderLog<'_>) -> bool {
+        let own_vote = self.core.raft.server_metrics().borrow_watched().vote;
+        let verdict = self.history.compare(own_vote, leader);
+        if verdict == Verdict::Conflict {
+            self.on_conflict(leader);
+        }
+        verdict == Verdict::Compatible && !self.core.member.is_isolated()
+    }
+
+    /// Stops serving, and restarts the process as an isolated member.
+    fn on_conflict(&self, leader: &LeaderLog<'_>) {
+        // Both sides can find the conflict. The side with a quorum continues.
+        let followed = self.core.raft.server_metrics().borrow_watched().vote;
+        if self.core.member.is_isolated() || self.serving.has_quorum() && followed != leader.vote {
+            return;
+        }
+        tracing::error!(
+            own = ?self.history.committed(),
+            of_leader = ?leader.committed.map(from_raft),
+            "the leader lacks committed entries, probably because a member was started from an older copy of its disk"
+        );
+        self.core.member.isolate();
+        self.serving.review();
+        match self.history.record() {
+            Ok(()) => self.core.restart.notify_one(),
+            Err(error) => tracing::error!(
+                error = chain(&error),
+                "cannot record the conflict, so a backup is not possible: copy the data directory"
+            ),
+        }
     }
 
     /// Waits for room in the log for `entries`, which have `bytes`. Returns `false` if there is none in time.
@@ -180,6 +223,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let Some(header) = transfer::in_time::<R, _>(stream.incoming.recv()).await? else { return Ok(()) };
         let header = Header::decode(header).map_err(io::Error::other)?;
         expect_own(&header.vote, from)?;
+        let leader =
+            LeaderLog { vote: header.vote, committed: header.meta.last_log_id, previous: None, entries: &[] };
+        if !self.may_follow(&leader) {
+            return Err(Refusal::HistoryConflict.into());
+        }
         let own_vote = self.core.raft.metrics().borrow_watched().vote;
         if own_vote > header.vote {
             // Raft would also refuse the snapshot, but only after the transfer. A former leader must not delay the
@@ -187,7 +235,12 @@ impl<R: AsyncRuntime> Acceptor<R> {
             answer_and_end::<R>(stream, Answer::Done { vote: own_vote }.encode()).await;
             return Ok(());
         }
-        let snapshot = transfer::receive::<R>(&self.snapshots, &mut stream, &header).await?;
+        let commands = self.history.commands_before(leader.committed);
+        let received = transfer::receive::<R>(&self.snapshots, &mut stream, &header, commands).await;
+        if received.as_ref().is_err_and(LacksCommands::caused) {
+            self.on_conflict(&leader);
+        }
+        let snapshot = received?;
         let install =
             self.core.raft.install_full_snapshot(header.vote, Snapshot { meta: header.meta, snapshot });
         let response =
@@ -217,6 +270,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
         }
         Ok(())
     }
+}
+
+fn log_of<R: AsyncRuntime>(request: &AppendEntriesRequest<TypeConfig<R>>) -> LeaderLog<'_> {
+    let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
+    LeaderLog { vote: *vote, committed: *leader_commit, previous: *prev_log_id, entries }
 }
 
 /// Checks that the vote is the sender's own: a member may request votes and lead only in its own name.

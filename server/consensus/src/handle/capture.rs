@@ -4,6 +4,8 @@
 //! barrier comes first. The state is written to a temporary file before the first byte is returned. A
 //! slow reader therefore neither holds back memory for changed nodes nor delays a snapshot that Raft needs,
 //! and nothing remains if the reader disconnects.
+//!
+//! A member whose history conflicts with the leader's has no barrier: its archive contains its own history.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use zke_wire::Zxid;
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::core::Core;
+use crate::history::History;
 use crate::link::barriers::Barriers;
 use crate::snapshots::Snapshots;
 
@@ -92,15 +95,18 @@ impl Archives {
         &self,
         core: &Core<R>,
         barriers: &Barriers,
+        history: &History,
     ) -> Result<Capture, AdminError> {
         let identity = core.member.identity();
         let ensemble = identity.ensemble.filter(|_| !core.member.is_retired());
         let ensemble = ensemble.ok_or_else(|| precondition("this disk does not belong to an ensemble"))?;
         let turn = self.turn()?;
-        let barrier = R::timeout(BARRIER_DEADLINE, barriers.ask()).await;
-        let index = barrier.map_err(|_| AdminError::NotCurrent)?.map_err(failed)?;
-        let applied = R::timeout(CATCH_UP_DEADLINE, core.replica.wait_applied(index)).await;
-        applied.map_err(|_| AdminError::NotCurrent)?;
+        if !history.is_final() {
+            let barrier = R::timeout(BARRIER_DEADLINE, barriers.ask()).await;
+            let index = barrier.map_err(|_| AdminError::NotCurrent)?.map_err(failed)?;
+            let applied = R::timeout(CATCH_UP_DEADLINE, core.replica.wait_applied(index)).await;
+            applied.map_err(|_| AdminError::NotCurrent)?;
+        }
         if core.replica.summary().is_following() {
             return Err(precondition(
                 "this ensemble follows ZooKeeper, so back up ZooKeeper until the take-over",

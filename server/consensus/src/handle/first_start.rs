@@ -286,7 +286,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 );
                 return;
             }
-            if parts.serving.has_caught_up() || parts.core.is_stopping() {
+            if parts.serving.has_caught_up() || parts.core.is_stopping() || parts.core.member.is_isolated() {
                 return;
             }
             R::sleep(CHECK_INTERVAL).await;

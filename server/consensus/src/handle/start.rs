@@ -12,6 +12,7 @@ use zke_storage::{
 use zke_tree::{Origin, State, expect_apply_level};
 
 use crate::core::Core;
+use crate::history::History;
 use crate::leadership::monitors::flush_watch::IsFull;
 use crate::leadership::monitors::volume_watch::{self, VolumeWatch, Volumes};
 use crate::member::Member;
@@ -87,6 +88,7 @@ pub(crate) struct MemberParts<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) addresses: Arc<Addresses<R>>,
     pub(crate) promises: Promises,
+    pub(crate) history: History,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) sole_member: Arc<SoleMember>,
     pub(crate) volume_watch: VolumeWatch,
@@ -153,6 +155,8 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let mut log = without_conflict(log, replica.applied().0)?;
     let id = origin.member.0;
     raise_vote(&mut log, replica.applied().0, id)?;
+    let history =
+        History::open(disk.clone(), log.reader(), member.clone(), replica.clone()).map_err(unreadable)?;
     let flushes = Arc::new(Flushes::new(setup.clock.clone()));
     let snapshot_after_bytes_max = options.snapshot_log_bytes.unwrap_or(u64::MAX);
     let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
@@ -195,7 +199,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
     let core = Arc::new(Core::new(raft, member, replica, proposals, followers, setup.clock, options));
-    Ok(MemberParts { core, addresses, promises, snapshots, sole_member, volume_watch, is_full })
+    Ok(MemberParts { core, addresses, promises, history, snapshots, sole_member, volume_watch, is_full })
 }
 
 /// Finishes the interrupted work of an earlier process on this disk, and begins the next incarnation of its member.

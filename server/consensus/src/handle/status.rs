@@ -68,6 +68,10 @@ pub struct MemberStatus {
     pub growth_refused: u64,
     /// The number of comparisons in which members had different states while this member led.
     pub disagreements: u64,
+    /// How often another member had lost acknowledged entries while this member led.
+    pub log_reversions: u64,
+    /// Whether the committed history on this disk conflicts with that of a leader.
+    pub history_conflict: bool,
 }
 
 impl MemberStatus {
@@ -99,6 +103,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         };
         let (limits, shortage) = (space.limits(), space.shortage());
         let usage = limits.usage(tree);
+        let log_reversions = core.followers.lock().reversions();
         MemberStatus {
             identity: core.member.identity(),
             name: core.member.name().to_owned(),
@@ -135,6 +140,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             memory_bytes_max: limits.memory_bytes_max,
             growth_refused: space.refused(),
             disagreements: leadership.disagreements(),
+            log_reversions,
+            history_conflict: core.member.is_isolated(),
         }
     }
 

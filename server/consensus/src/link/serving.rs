@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use zke_tree::LogIndex;
+use parking_lot::Mutex;
+use zke_tree::{EnsembleId, LogIndex};
 
 use crate::core::Core;
 use crate::leadership::monitors::flush_watch::HANG_MS_MAX;
@@ -39,6 +40,17 @@ impl Serving {
 /// The reason why a member does not accept clients. If there are several, the first one in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotServing {
+    #[error(
+        "the history of this member conflicts with the leader's: acknowledged writes may be lost, and this disk may have \
+         their only copy. Keep the disk, and save them with `zkd backup --lost-writes` or with a ZkBackup, as \
+         docs/tasks/lost-writes.md describes"
+    )]
+    HistoryConflict,
+    #[error(
+        "this volume has the data from before a restore or a recovery, so it serves no clients: see the conditions of the \
+         ZkEnsemble"
+    )]
+    Fenced,
     #[error("this disk was retired from its ensemble: it has to be replaced under a new id")]
     Retired,
     #[error("the state of this member differs from the majority's: its disk has to be replaced")]
@@ -73,6 +85,8 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     flushes: Arc<Flushes>,
     lease: ServingLease,
     divergence: Divergence,
+    /// The ensembles whose data must not be served.
+    fenced: Mutex<Vec<EnsembleId>>,
     /// Whether this member could serve clients at the last check.
     serving: Latest<Serving>,
     /// 1 plus the number of snapshots that were installed when this member last reached a read barrier. 0 before the
@@ -80,6 +94,8 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     caught_up: AtomicU64,
     /// Whether this process has had its configured role. An observer that is promoted later keeps its clients.
     has_joined: AtomicBool,
+    /// Held during a check, so that the result of an earlier one on another thread cannot replace it.
+    reviewing: Mutex<()>,
 }
 
 impl<R: AsyncRuntime> ServingState<R> {
@@ -90,9 +106,11 @@ impl<R: AsyncRuntime> ServingState<R> {
             flushes,
             lease: ServingLease::default(),
             divergence: Divergence::default(),
+            fenced: Mutex::default(),
             serving: Latest::new(Serving::No(NotServing::NoLeader)),
             caught_up: AtomicU64::new(0),
             has_joined: AtomicBool::new(false),
+            reviewing: Mutex::default(),
         }
     }
 
@@ -116,6 +134,12 @@ impl<R: AsyncRuntime> ServingState<R> {
 
     fn refusal(&self) -> Option<NotServing> {
         let identity = self.core.member.identity();
+        if self.core.member.is_isolated() {
+            return Some(NotServing::HistoryConflict);
+        }
+        if identity.ensemble.is_some_and(|own| self.fenced.lock().contains(&own)) {
+            return Some(NotServing::Fenced);
+        }
         if self.core.member.is_retired() {
             return Some(NotServing::Retired);
         }
@@ -151,7 +175,7 @@ impl<R: AsyncRuntime> ServingState<R> {
     }
 
     /// Whether a leader with a quorum has answered within the serving lease.
-    fn has_quorum(&self) -> bool {
+    pub(crate) fn has_quorum(&self) -> bool {
         self.lease.is_granted(self.core.clock.boot_ms())
     }
 
@@ -162,7 +186,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         if zke_tree::fault::is_on("endless-lease") {
             return true;
         }
-        if self.divergence.is_known() || self.core.replica.is_loading() {
+        if self.divergence.is_known() || self.core.member.is_isolated() || self.core.replica.is_loading() {
             return false;
         }
         if self.lease.holds(self.core.clock.boot_ms()) {
@@ -188,14 +212,24 @@ impl<R: AsyncRuntime> ServingState<R> {
         self.divergence.announce();
     }
 
+    /// See [`crate::MemberHandle::fence`].
+    pub(crate) fn fence(&self, ensembles: Vec<EnsembleId>) {
+        *self.fenced.lock() = ensembles;
+        self.review();
+    }
+
     /// Checks whether this member may serve, and notifies the daemon of a change.
     pub(crate) fn review(&self) {
+        let _turn = self.reviewing.lock();
         let now = self.serving_now();
         if !self.serving.set(now) {
             return;
         }
         match now {
             Serving::Yes => tracing::info!("serving clients"),
+            Serving::No(reason @ NotServing::HistoryConflict) => {
+                tracing::error!(%reason, "not serving clients")
+            }
             Serving::No(reason) => tracing::info!(%reason, "not serving clients"),
         }
     }
@@ -257,7 +291,7 @@ impl<R: AsyncRuntime> ServingState<R> {
     }
 
     fn notice_retirement(&self) {
-        if self.core.member.is_retired() {
+        if !self.core.member.takes_part() {
             return;
         }
         let member = self.core.member.id();

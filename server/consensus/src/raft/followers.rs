@@ -20,6 +20,8 @@ const WAITS_AFTER_REQUEST: Duration = Duration::from_millis(100);
 pub(crate) struct Followers<I> {
     members: BTreeMap<MemberId, Follower<I>>,
     near_round_trip: Duration,
+    /// How often a member has lacked an entry that it had acknowledged.
+    reversions: u64,
 }
 
 struct Follower<I> {
@@ -35,7 +37,7 @@ struct Follower<I> {
 
 impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Followers<I> {
     pub(crate) fn new(near_round_trip: Duration) -> Followers<I> {
-        Followers { members: BTreeMap::new(), near_round_trip }
+        Followers { members: BTreeMap::new(), near_round_trip, reversions: 0 }
     }
 
     /// Forgets the entries that a member has acknowledged, because another leader may have replaced them.
@@ -89,7 +91,13 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
 
     /// Records that a member lacks the entry at `index`. Returns true, once, if it had acknowledged that entry.
     pub(crate) fn on_missing(&mut self, member: MemberId, index: u64) -> bool {
-        self.get(member).acknowledged.take_if(|acknowledged| index <= *acknowledged).is_some()
+        let had_it = self.get(member).acknowledged.take_if(|acknowledged| index <= *acknowledged).is_some();
+        self.reversions += u64::from(had_it);
+        had_it
+    }
+
+    pub(crate) fn reversions(&self) -> u64 {
+        self.reversions
     }
 
     /// Records that a member has sent a write or a sync.

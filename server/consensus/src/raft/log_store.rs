@@ -191,7 +191,7 @@ fn indexes(range: impl RangeBounds<u64>) -> Range<u64> {
     start..end
 }
 
-fn read<D: zke_storage::Disk>(
+pub(crate) fn read<D: zke_storage::Disk>(
     reader: &LogReader<D>,
     range: Range<u64>,
     bytes_max: usize,

@@ -26,6 +26,8 @@ pub(crate) struct StateSummary {
     memory_bytes: u64,
     pub follow: Option<Arc<Follow>>,
     pub may_begin_to_follow: bool,
+    /// The origin of the last proposal since this process loaded a snapshot.
+    pub last_origin: Option<Origin>,
     retired: BTreeSet<MemberId>,
     marks: BTreeMap<Origin, u64>,
 }
@@ -51,6 +53,7 @@ impl StateSummary {
             memory_bytes: state.memory_bytes(),
             follow: state.follow().cloned(),
             may_begin_to_follow: state.may_begin_to_follow(),
+            last_origin: None,
             retired: state.retired().clone(),
             marks: state.marks().collect(),
         }
@@ -59,10 +62,11 @@ impl StateSummary {
     /// Copies what changed when `proposal` was applied.
     pub fn follow(&mut self, state: &State, proposal: &Proposal) {
         self.has_served |= state.serving();
+        self.last_origin = Some(proposal.origin);
         let is_rare =
             |command: &Command| matches!(command, Command::ForgetMarks { .. } | Command::RetireMember { .. });
         if proposal.commands.iter().any(is_rare) {
-            *self = Self { has_served: self.has_served, ..Self::of(state) };
+            *self = Self { has_served: self.has_served, last_origin: self.last_origin, ..Self::of(state) };
             return;
         }
         self.serving = state.serving();
@@ -93,6 +97,11 @@ impl StateSummary {
     /// Whether this id was retired and may never be used again.
     pub fn is_retired(&self, member: MemberId) -> bool {
         self.retired.contains(&member)
+    }
+
+    /// The last applied sequence number of each origin.
+    pub fn marks(&self) -> impl Iterator<Item = (Origin, u64)> {
+        self.marks.iter().map(|(origin, sequence)| (*origin, *sequence))
     }
 
     /// The last applied sequence number of this origin, or 0 if there is none.

@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::AsyncRuntime;
 use tokio::sync::mpsc;
+use zke_tree::Origin;
 
 use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Incoming, Outgoing, SnapshotHandle, Snapshots};
@@ -110,6 +111,7 @@ pub(crate) async fn receive<R: AsyncRuntime>(
     snapshots: &Snapshots,
     stream: &mut FrameStream,
     header: &Header,
+    commands: Vec<(Origin, u64)>,
 ) -> io::Result<SnapshotHandle> {
     let FrameStream { outgoing, incoming } = stream;
     let mut file = working::<R, _>(outgoing, begin::<R>(snapshots, header)).await?;
@@ -127,7 +129,7 @@ pub(crate) async fn receive<R: AsyncRuntime>(
     if in_time::<R, _>(incoming.recv()).await?.is_some() {
         return Err(io::Error::other("there are more bytes of a snapshot than were announced"));
     }
-    let stored = working::<R, _>(outgoing, file.finish(&header.meta)).await;
+    let stored = working::<R, _>(outgoing, file.finish(&header.meta, commands)).await;
     stored.inspect_err(
         |error| tracing::warn!(%error, "cannot use the received snapshot: the leader sends it again"),
     )
@@ -238,7 +240,7 @@ mod tests {
             outgoing.send(Bytes::copy_from_slice(frame)).await.expect("there is room");
         }
         drop(outgoing);
-        let received = receive::<Tokio>(&on(disk).0, &mut near, header).await;
+        let received = receive::<Tokio>(&on(disk).0, &mut near, header, Vec::new()).await;
         drop(near);
         let mut answers = Vec::new();
         while let Some(frame) = incoming.recv().await {
@@ -282,7 +284,7 @@ mod tests {
         let receives = async {
             let header = far.incoming.recv().await.expect("it begins with a header");
             let header = Header::decode(header).expect("own encoding");
-            let received = receive::<Tokio>(&snapshots, &mut far, &header).await;
+            let received = receive::<Tokio>(&snapshots, &mut far, &header, Vec::new()).await;
             send_answer::<Tokio>(&far.outgoing, &Answer::Done { vote: vote(3) })
                 .await
                 .expect("somebody waits for it");
@@ -379,7 +381,7 @@ mod tests {
         let snapshots = on(&SimDisk::new(2)).0;
         let (sent, received) = tokio::join!(
             send::<Tokio>(near, header.clone(), &file),
-            receive::<Tokio>(&snapshots, &mut silent, &header)
+            receive::<Tokio>(&snapshots, &mut silent, &header, Vec::new())
         );
         assert_eq!(sent.expect_err("nobody answers").kind(), io::ErrorKind::TimedOut);
         assert_eq!(received.map(|_| ()).expect_err("nothing comes").kind(), io::ErrorKind::TimedOut);

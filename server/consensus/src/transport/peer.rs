@@ -120,6 +120,8 @@ pub enum Refusal {
     TooOld(#[source] ApplyLevelTooNew),
     #[error("this disk is blank and waits for a Bootstrap or Join call")]
     Blank,
+    #[error("the history of this member conflicts with the leader's: keep its disk, and read its log")]
+    HistoryConflict,
     #[error("cannot record the ensemble id on this disk")]
     Storage(#[source] StorageError),
 }

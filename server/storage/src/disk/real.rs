@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use rustix::fs::{AtFlags, Dir, FallocateFlags, FileType, Mode, OFlags, openat, renameat, statat, unlinkat};
@@ -37,6 +38,7 @@ struct Directory {
     /// Closing this file releases the lock.
     _lock: File,
     flushes: Arc<Flushes>,
+    transfers: Arc<AtomicU64>,
 }
 
 impl RealDisk {
@@ -58,8 +60,10 @@ impl RealDisk {
             .map_err(|source| StorageError::io("open the lock file in", &shown, source))?;
         match lock.try_lock() {
             Ok(()) => {
-                let (path, flushes) = (path.to_owned(), Arc::default());
-                Ok(RealDisk { directory: Arc::new(Directory { path, handle, _lock: lock, flushes }) })
+                let (path, flushes, transfers) = (path.to_owned(), Arc::default(), Arc::default());
+                Ok(RealDisk {
+                    directory: Arc::new(Directory { path, handle, _lock: lock, flushes, transfers }),
+                })
             }
             Err(TryLockError::WouldBlock) => Err(StorageError::InUse { directory: shown }),
             Err(TryLockError::Error(source)) => Err(StorageError::io("lock", &shown, source)),
@@ -76,8 +80,13 @@ impl RealDisk {
         Arc::clone(&self.directory.flushes)
     }
 
+    /// The number of reads and writes that have begun. It stops rising if the disk hangs.
+    pub fn transfers(&self) -> u64 {
+        self.directory.transfers.load(Relaxed)
+    }
+
     fn real_file(&self, file: File) -> RealFile {
-        RealFile { file, flushes: self.flushes() }
+        RealFile { file, flushes: self.flushes(), transfers: Arc::clone(&self.directory.transfers) }
     }
 }
 
@@ -129,16 +138,19 @@ impl Disk for RealDisk {
 pub struct RealFile {
     file: File,
     flushes: Arc<Flushes>,
+    transfers: Arc<AtomicU64>,
 }
 
 impl DiskFile for RealFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
+        self.transfers.fetch_add(1, Relaxed);
         self.file.write_all_at(bytes, offset)
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+        self.transfers.fetch_add(1, Relaxed);
         read_at(&self.file, offset, buf)
     }
 

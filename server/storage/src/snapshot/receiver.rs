@@ -224,6 +224,17 @@ pub struct VerifiedSnapshot<D: Disk> {
 }
 
 impl<D: Disk> VerifiedSnapshot<D> {
+    /// Opens the content before it is published.
+    pub fn read(&self) -> Result<SnapshotReader<D::File>, StorageError> {
+        let SnapshotReceiver { store, of, place, .. } = &self.receiver;
+        if let Destination::Snapshot(_) = place {
+            return store.read(of.last);
+        }
+        let name = of.partial_name();
+        let file = store.disk.open(&name).map_err(|e| StorageError::io("open", &name, e))?;
+        SnapshotReader::open(file, name, Some(of.last))
+    }
+
     pub fn meta(&self) -> &SnapshotMeta {
         &self.meta
     }

@@ -164,6 +164,11 @@ impl FrameReader {
         both.ok_or_else(|| self.wrong("end (the snapshot is truncated)"))
     }
 
+    /// The marks, after their frame was read.
+    pub fn marks(&self) -> Option<&Marks> {
+        (self.last >= kind::MARKS).then_some(&self.marks)
+    }
+
     pub fn wrong(&self, what: &'static str) -> CorruptSnapshot {
         CorruptSnapshot { what, offset: self.offset }
     }

@@ -34,7 +34,7 @@ impl Marks {
     /// order. Applying the second batch first would lose the first batch, and would answer a request with the result of
     /// another.
     pub fn advance(&mut self, origin: Origin, sequence: u64) -> bool {
-        if self.oldest_incarnation.get(&origin.member).is_some_and(|&oldest| origin.incarnation < oldest) {
+        if self.is_forgotten(origin) {
             return false;
         }
         let is_next = sequence.checked_sub(1) == Some(self.get(origin));
@@ -45,6 +45,10 @@ impl Marks {
             self.last_sequence.insert(origin, sequence);
         }
         is_next
+    }
+
+    pub fn is_forgotten(&self, origin: Origin) -> bool {
+        self.oldest_incarnation.get(&origin.member).is_some_and(|&oldest| origin.incarnation < oldest)
     }
 
     pub fn forget(&mut self, member: MemberId, below_incarnation: u64) {

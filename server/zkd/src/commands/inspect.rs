@@ -8,9 +8,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
+use zke_consensus::NotServing;
 use zke_storage::log::{LogInspection, SegmentFacts};
 use zke_storage::{
-    Disk, Entry, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore, StorageError,
+    Disk, Entry, HistoryNote, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore,
+    StorageError,
 };
 use zke_tree::{Command, FollowStep, Proposal, WriteOp};
 
@@ -49,6 +51,9 @@ impl Inspect {
             )?);
         };
         print_identity(out, &identity)?;
+        if HistoryNote::load(&disk, identity.member)?.conflicts {
+            writeln!(out, "{}", NotServing::HistoryConflict)?;
+        }
         let newest = print_snapshots(out, &disk)?;
         print_others(out, &disk)?;
         let log_disk = match &self.log {

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use zke_admin::insight::{InsightQuery, Summary};
 
 use crate::config::Arguments;
 use crate::existing_data::neighbours::SRVR_BYTES_MAX;
@@ -50,19 +51,26 @@ pub(super) fn connect(address: impl ToSocketAddrs) -> Result<TcpStream> {
 
 /// Like [`ask`]. `port` names the server in errors.
 pub(super) fn ask_at(address: impl ToSocketAddrs, port: &str) -> Result<String> {
-    let exchange = || {
-        let mut connection = connect(address)?;
-        connection.set_read_timeout(Some(LIMIT))?;
-        connection.write_all(b"srvr")?;
-        let mut answer = String::new();
-        connection.take(SRVR_BYTES_MAX).read_to_string(&mut answer)?;
-        anyhow::Ok(answer)
-    };
-    let answer = exchange().with_context(|| format!("cannot reach the server at {port}"))?;
+    let answer = say(&address, "srvr").with_context(|| format!("cannot reach the server at {port}"))?;
     let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: "));
     ensure!(
         mode.is_some_and(|mode| mode != "read-only"),
-        "the server at {port} does not accept writes: its log says why"
+        "the server at {port} does not accept writes: {}",
+        problem(&address).as_deref().unwrap_or("its log says why")
     );
+    Ok(answer)
+}
+
+/// Asks a server why it does not serve. `None` if it does not say, like Apache ZooKeeper.
+fn problem(address: impl ToSocketAddrs) -> Option<String> {
+    serde_json::from_str::<Summary>(&say(address, InsightQuery::Summary.word()).ok()?).ok()?.problem
+}
+
+fn say(address: impl ToSocketAddrs, word: &str) -> Result<String> {
+    let mut connection = connect(address)?;
+    connection.set_read_timeout(Some(LIMIT))?;
+    connection.write_all(word.as_bytes())?;
+    let mut answer = String::new();
+    connection.take(SRVR_BYTES_MAX).read_to_string(&mut answer)?;
     Ok(answer)
 }

@@ -7,6 +7,7 @@ mod answers;
 mod commands;
 mod console;
 mod insight;
+mod port;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,29 +16,17 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, options};
-use tokio_util::sync::CancellationToken;
 use zke_consensus::Serving;
 use zke_front::clients::Clients;
 
-use crate::config::Listen;
 use crate::daemon::Daemon;
 use crate::monitoring::figures::{self, ByNamespace};
 use crate::monitoring::view;
-use crate::sockets;
+
+pub(crate) use port::HttpPort;
 
 /// Time limit for locking the state. A thread that holds the lock for longer is stuck: a batch takes about 1 ms.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Serves on the configured addresses until `stop` is cancelled.
-pub async fn run(daemon: Arc<Daemon>, stop: CancellationToken) {
-    let config = &daemon.config;
-    let console = console::of(&daemon);
-    tokio::join!(
-        stop.run_until_cancelled(console.record_history()),
-        serve(config.admin_http.as_ref(), admin(Arc::clone(&daemon)).merge(console.routes()), &stop),
-        serve(config.metrics_http.as_ref(), metrics(Arc::clone(&daemon)), &stop),
-    );
-}
 
 /// Returns the routes of probes, metrics and admin commands.
 pub fn admin(daemon: Arc<Daemon>) -> Router {
@@ -54,29 +43,6 @@ pub fn admin(daemon: Arc<Daemon>) -> Router {
 /// Returns the route `/metrics` alone.
 pub fn metrics(daemon: Arc<Daemon>) -> Router {
     Router::new().route("/metrics", get(metrics_text)).with_state(daemon)
-}
-
-/// Answers probes and scrapes for a process whose disk cannot be read: it is alive, because a restart would not help,
-/// and never ready. Runs until the process ends.
-pub async fn serve_corrupt(listen: Option<&Listen>, reason: String, metrics: String) {
-    let unready = (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
-    let router = Router::new()
-        .route("/livez", get(|| async { "ok\n" }))
-        .route("/readyz", get(|| async { unready }))
-        .route("/metrics", get(|| async { metrics }));
-    serve(listen, router, &CancellationToken::new()).await;
-    std::future::pending().await
-}
-
-async fn serve(listen: Option<&Listen>, router: Router, stop: &CancellationToken) {
-    let Some(listen) = listen else { return };
-    match sockets::bind(listen).await {
-        Ok(socket) => zke_net::http::serve(socket, router, stop.cancelled()).await,
-        Err(error) => {
-            tracing::warn!(port = listen.port, %error, "cannot serve HTTP: probes, metrics and admin commands are \
-                 not available on this port");
-        }
-    }
 }
 
 type Answer = (StatusCode, String);

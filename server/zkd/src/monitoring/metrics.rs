@@ -54,9 +54,9 @@ fn process_families() -> Vec<MetricFamily> {
     Vec::new()
 }
 
-/// Returns the figures of a process whose disk cannot be used. A leader whose own state differs ends before its count of
+/// Returns the figures of a process that loads or cannot use its disk. A leader whose own state differs ends before its count of
 /// differences is scraped, so only the next process can report this.
-pub(crate) fn corrupt_text(is_diverged: bool) -> prometheus::Result<String> {
+pub(crate) fn health_text(is_diverged: bool) -> prometheus::Result<String> {
     let mut families = Families(Vec::new());
     families.health(false, is_diverged);
     TextEncoder::new().encode_to_string(&families.0)
@@ -146,6 +146,11 @@ impl Families {
         self.counter("zkd_growth_refused", help, status.growth_refused);
         let help = "Differences between the members' states, found while this member was the leader";
         self.counter("zkd_state_disagreements", help, status.disagreements);
+        let help =
+            "Times that another member had lost acknowledged entries, while this member was the leader";
+        self.counter("zkd_log_reversions", help, status.log_reversions);
+        let help = "Whether the committed history of this member conflicts with the leader's";
+        self.gauge("zkd_history_conflict", help, u8::from(status.history_conflict).into());
         let roles = [
             ("leader", Role::Leader),
             ("follower", Role::Follower),

@@ -103,7 +103,7 @@ impl Operator {
         self.runtime.block_on(self.member.status(StatusRequest {})).unwrap().into_inner()
     }
 
-    fn set_aside(&mut self, expect_member_id: u64) -> Result<(), tonic::Status> {
+    pub fn set_aside(&mut self, expect_member_id: u64) -> Result<(), tonic::Status> {
         self.runtime.block_on(self.member.set_aside(SetAsideRequest { expect_member_id })).map(drop)
     }
 
@@ -281,9 +281,11 @@ fn a_member_whose_state_differed_reports_this_in_its_metrics_after_the_restart()
     server.edit(|text| text.replace("admin.enableServer=false\n", &lines)).unwrap();
     server.launch().unwrap();
     let http = SocketAddr::from(([127, 0, 0, 1], port));
-    wait_until("the HTTP port is open", Duration::from_secs(30), || TcpStream::connect(http).is_ok())
-        .with_context(|| server.last_log_lines())
-        .unwrap();
+    wait_until("the disk is read", Duration::from_secs(30), || {
+        TcpStream::connect(http).is_ok() && get(http, "/readyz").1.contains("differs")
+    })
+    .with_context(|| server.last_log_lines())
+    .unwrap();
     let (status, metrics) = get(http, "/metrics");
     let samples: Vec<_> = metrics.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!((status, samples), (200, vec!["zkd_serving 0", "zkd_diverged 1"]));

@@ -54,10 +54,14 @@ impl Scene {
         self.servers[0].data().with_extension("jaas")
     }
 
-    /// Waits until the HTTP port of a member is open, and returns it.
+    /// Waits until the HTTP port of a member serves all routes, and returns it.
     pub fn port(&self, member: usize) -> u16 {
         let port = self.ports[member];
-        wait_until("the HTTP port", SERVE_LIMIT, || TcpStream::connect(("127.0.0.1", port)).is_ok()).unwrap();
+        wait_until("the HTTP port", SERVE_LIMIT, || {
+            TcpStream::connect(("127.0.0.1", port)).is_ok()
+                && !crate::fetch::get(([127, 0, 0, 1], port).into(), "/readyz").1.contains("loading")
+        })
+        .unwrap();
         port
     }
 

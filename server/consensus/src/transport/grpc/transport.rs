@@ -85,6 +85,10 @@ impl GrpcTransport {
         })
     }
 
+    pub fn resolver(&self) -> Arc<Resolver> {
+        self.resolver.clone()
+    }
+
     /// Returns the connection of a lane, unless our certificates have changed or the member has moved: another server
     /// may answer at its old address.
     fn known(&self, key: &(PeerNode, Lane)) -> Option<KeptChannel> {
