@@ -128,6 +128,13 @@ pub const REPLACE_ANNOTATION: &str = "zkensemble.dev/replace";
 /// no pod has mounted since then still has the data of one of them.
 pub const FORMER_IDS_ANNOTATION: &str = "zkensemble.dev/former-ensemble-ids";
 
+/// On a claim: `true` while the history on its volume conflicts with the leader's. It protects the claim from an automatic
+/// replacement while its member does not answer.
+pub const HISTORY_CONFLICT_ANNOTATION: &str = "zkensemble.dev/history-conflict";
+
+/// On a ZkBackup: the pod whose conflicting history is saved, instead of the data of the ensemble.
+pub const LOST_WRITES_ANNOTATION: &str = "zkensemble.dev/lost-writes-of";
+
 /// On a claim: the archive that its ensemble began with, if it was restored.
 pub const RESTORED_FROM_ANNOTATION: &str = "zkensemble.dev/restored-from";
 

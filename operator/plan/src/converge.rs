@@ -290,10 +290,9 @@ pub(crate) fn remove_from(
         return None;
     }
     // A lost node or a finalizer can keep a deleted claim indefinitely.
-    let left_over = observed
-        .claims
-        .range(replicas..)
-        .find(|(_, claim)| !claim.leaving && claim.ensemble_id.is_none_or(|id| id == ensemble_id))?;
+    let left_over = observed.claims.range(replicas..).find(|(_, claim)| {
+        !claim.leaving && !claim.history_conflict && claim.ensemble_id.is_none_or(|id| id == ensemble_id)
+    })?;
     Some(Decision::Act(Step::DeleteClaim { ordinal: *left_over.0, uid: left_over.1.uid.clone() }))
 }
 

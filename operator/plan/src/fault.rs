@@ -20,6 +20,8 @@ pub enum Fault {
     /// The pod runs on a disk that does not have the member's data.
     DiskBlank,
     DiskCorrupt,
+    /// See [`crate::Claim::history_conflict`].
+    HistoryConflict,
     ClaimLost,
     NodeGone,
     /// The node is not ready, and the member does not answer the leader.
@@ -37,7 +39,7 @@ impl Fault {
         match self {
             Self::DiskBlank | Self::DiskCorrupt | Self::ClaimLost | Self::NodeGone => Some(LOST_AFTER),
             Self::NodeAway => Some(node_lost_after),
-            Self::Maintenance | Self::Outage => None,
+            Self::HistoryConflict | Self::Maintenance | Self::Outage => None,
         }
     }
 
@@ -50,6 +52,9 @@ impl Fault {
 impl Observed {
     /// Returns what is wrong with the disk or the node of this member.
     pub(crate) fn fault(&self, ordinal: u32) -> Option<Fault> {
+        if self.has_history_conflict(ordinal) {
+            return Some(Fault::HistoryConflict);
+        }
         if self.claims.get(&ordinal).is_some_and(|claim| claim.lost) {
             return Some(Fault::ClaimLost);
         }
@@ -118,6 +123,7 @@ impl fmt::Display for Fault {
         formatter.write_str(match self {
             Self::DiskBlank => "came back with an empty volume",
             Self::DiskCorrupt => "cannot read its volume",
+            Self::HistoryConflict => "has a history that conflicts with the leader's",
             Self::ClaimLost => "has a claim whose volume was deleted",
             Self::NodeGone => "has its volume on a node that was deleted or is out of service",
             Self::NodeAway => "is on a node that is not ready",

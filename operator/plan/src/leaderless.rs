@@ -8,6 +8,9 @@ pub(crate) fn without_leader(observed: &Observed, replicas: u32) -> Reason {
     if observed.leader.is_some() {
         return Reason::MembershipOutdated;
     }
+    if let Some(ordinal) = (0..replicas).find(|ordinal| observed.has_history_conflict(*ordinal)) {
+        return Reason::unusable(ordinal, Fault::HistoryConflict);
+    }
     // During a replacement there are fewer voters than pods. Only the logs show that.
     let lacks_majority = observed.ensemble_id.and_then(|id| has_majority(observed, id)) == Some(false);
     // Members with an ordinal below this number were voters. The role of the others is unknown.
@@ -49,6 +52,7 @@ pub(crate) fn has_majority_among(
     let newest = disks
         .filter_map(|(ordinal, _)| observed.logs.get(ordinal))
         .max_by_key(|log| (log.term, log.index))?;
-    let answers = |id| observed.disks.values().any(|disk| disk.member_id == id && counts(disk));
+    let voting = || observed.disks.iter().filter(|(ordinal, _)| !observed.has_history_conflict(**ordinal));
+    let answers = |id| voting().any(|(_, disk)| disk.member_id == id && counts(disk));
     Some(newest.voter_sets.iter().all(|set| set.iter().filter(|id| answers(**id)).count() * 2 > set.len()))
 }

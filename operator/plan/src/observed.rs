@@ -205,6 +205,9 @@ pub struct Claim {
     pub outdated: bool,
     /// A user has requested the replacement of the claim.
     pub replace_asked: bool,
+    /// The history on the volume conflicts with the leader's. It may be the only copy of acknowledged writes, so only a
+    /// user's request replaces or deletes this claim.
+    pub history_conflict: bool,
     /// The claim's phase is `Lost`.
     pub lost: bool,
     /// The operator has no permission to keep the volume when its claim is deleted.
@@ -337,6 +340,10 @@ impl Observed {
         self.pods.values().any(|pod| pod.revision == self.update_revision && pod.state == PodState::Settled)
     }
 
+    pub(crate) fn has_history_conflict(&self, ordinal: u32) -> bool {
+        self.claims.get(&ordinal).is_some_and(|claim| claim.history_conflict)
+    }
+
     /// The ordinals below `replicas` whose process did not answer.
     pub(crate) fn silent(&self, replicas: u32) -> Vec<u32> {
         (0..replicas).filter(|ordinal| !self.disks.contains_key(ordinal)).collect()
@@ -407,7 +414,9 @@ impl Observed {
     pub(crate) fn in_sync(&self, leader: &Leader, id: MemberId) -> bool {
         leader.members.get(&id).is_some_and(|member| {
             let disk = self.disks.get(&member.ordinal);
-            member.in_sync && disk.is_some_and(|disk| disk.member_id == id && disk.state == DiskState::Member)
+            member.in_sync
+                && !self.has_history_conflict(member.ordinal)
+                && disk.is_some_and(|disk| disk.member_id == id && disk.state == DiskState::Member)
         })
     }
 }

@@ -124,6 +124,7 @@ impl Reason {
             Self::DataLost => "DataLost",
             Self::Faulty { fault: Fault::DiskBlank | Fault::ClaimLost, .. } => "DiskLost",
             Self::Faulty { fault: Fault::DiskCorrupt, .. } => "DiskCorrupt",
+            Self::Faulty { fault: Fault::HistoryConflict, .. } => "HistoryConflict",
             Self::Faulty { fault: Fault::NodeGone, .. } => "NodeLost",
             Self::Faulty { fault: Fault::NodeAway | Fault::Maintenance | Fault::Outage, .. } => "NodeAway",
             Self::DisksLost { .. } => "DisksLost",
@@ -164,7 +165,11 @@ impl Reason {
                 | Self::SeedLost
                 | Self::DataLost
                 | Self::Faulty {
-                    fault: Fault::DiskBlank | Fault::DiskCorrupt | Fault::ClaimLost | Fault::NodeGone,
+                    fault: Fault::DiskBlank
+                        | Fault::DiskCorrupt
+                        | Fault::HistoryConflict
+                        | Fault::ClaimLost
+                        | Fault::NodeGone,
                     replace_after: None,
                     ..
                 }
@@ -226,7 +231,7 @@ impl fmt::Display for Reason {
             }
             Self::FormerMajority { ordinals, found } => write!(
                 formatter,
-                "the volumes of {} have the data of ensemble {found} from before a recovery. That ensemble has a majority again and may accept writes, so nothing is changed: choose which data to keep, as \"If the old majority returns\" in docs/tasks/recover.md describes",
+                "the volumes of {} have the data of ensemble {found} from before a recovery. That ensemble has a majority again and may have writes that the recovered one lacks, so nothing is changed: choose which data to keep, as \"If the old majority returns\" in docs/tasks/recover.md describes",
                 Pods(ordinals)
             ),
             Self::SeedLost => formatter.write_str(
@@ -234,6 +239,10 @@ impl fmt::Display for Reason {
             ),
             Self::DataLost => formatter.write_str(
                 "the claims belong to an ensemble that has served clients, but every volume is empty: restore the volumes, or delete the claims to start empty",
+            ),
+            Self::Faulty { ordinal, fault: fault @ Fault::HistoryConflict, .. } => write!(
+                formatter,
+                "member {ordinal} {fault}: acknowledged writes may be lost, and its volume may have their only copy. Keep its claim, and save them with a ZkBackup, as docs/tasks/lost-writes.md describes"
             ),
             Self::Faulty { ordinal, fault, replace_after: Some(replace_after) } => write!(
                 formatter,

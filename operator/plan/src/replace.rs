@@ -107,7 +107,7 @@ impl Replacement<'_> {
     fn needs_new_claim(&self, ordinal: u32) -> bool {
         let Some(claim) = self.observed.claims.get(&ordinal) else { return false };
         claim.replace_asked
-            || claim.outdated && !self.observed.class_missing
+            || claim.outdated && !self.observed.class_missing && !claim.history_conflict
             || claim.leaving && !self.leader.votes_at(ordinal)
             || due_fault(self.observed, self.desired, ordinal).is_some_and(|fault| !fault.can_reuse_claim())
     }

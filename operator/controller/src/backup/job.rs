@@ -65,6 +65,7 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
     let variables = pod.containers[0].env.get_or_insert_default();
     // A retry must report the archive of an earlier attempt. Older servers always do.
     variables.insert(0, variable("ZKD_BACKUP_REUSE", "true"));
+    variables.extend(request.lost_writes_of.as_ref().map(|_| variable("ZKD_BACKUP_LOST_WRITES", "true")));
     if let Some(id) = &ensemble.status.ensemble_id {
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
         // The finalizer would not find an archive in the folder of another id.

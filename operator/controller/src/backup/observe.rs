@@ -107,6 +107,8 @@ impl Observation {
                 // No member serves during a safety backup, and the leader has every acknowledged write.
                 in_sync: if request.is_safety {
                     leader == Some(member.name.as_str())
+                } else if let Some(pod) = &request.lost_writes_of {
+                    *pod == member.name
                 } else {
                     votes_in_sync(member)
                 },
@@ -180,7 +182,7 @@ impl Observation {
     fn ensemble_state<'a>(&self, request: &Request, sources: &'a [Source<'a>]) -> EnsembleState<'a> {
         let Some(ensemble) = &self.ensemble else { return EnsembleState::Missing };
         let conditions = &ensemble.status.conditions;
-        if request.is_safety && ensemble.status.leader.is_some() {
+        if request.is_safety && ensemble.status.leader.is_some() || request.lost_writes_of.is_some() {
             EnsembleState::Available(sources)
         } else if !condition::is_true(conditions, condition::INITIALIZED) {
             EnsembleState::NotInitialized

@@ -5,7 +5,8 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use zke_api::{
-    BackupPhase, Destination, RESTORE_LABEL, StoredArchive, ZkBackup, ZkBackupSpec, ZkBackupStatus,
+    BackupPhase, Destination, LOST_WRITES_ANNOTATION, RESTORE_LABEL, StoredArchive, ZkBackup, ZkBackupSpec,
+    ZkBackupStatus,
 };
 
 use crate::backup::origin::{self, Original};
@@ -29,6 +30,8 @@ pub struct Request {
     pub original: Option<Original>,
     /// Whether a restore has stopped the clients, and waits for this backup.
     pub is_safety: bool,
+    /// The value of [`LOST_WRITES_ANNOTATION`].
+    pub lost_writes_of: Option<String>,
     pub failed_members: Vec<String>,
 }
 
@@ -37,6 +40,7 @@ impl Request {
         let owner = object.controller_owner_ref(&()).unwrap_or_default();
         let original = origin::original(&object);
         let is_safety = object.labels().contains_key(RESTORE_LABEL);
+        let lost_writes_of = object.annotations().get(LOST_WRITES_ANNOTATION).cloned();
         let failed = object.annotations().get(FAILED_MEMBERS_ANNOTATION).into_iter();
         let failed_members = failed.flat_map(|list| list.split(',')).map(str::to_owned).collect();
         let ZkBackup { metadata, spec, status } = object;
@@ -51,6 +55,7 @@ impl Request {
             owner,
             original,
             is_safety,
+            lost_writes_of,
             failed_members,
         }
     }

@@ -535,3 +535,19 @@ fn each_change_is_one_event() {
     assert_eq!(reason(&missing, &running).as_deref(), Some("Running"));
     assert_eq!(reason(&running, &lost).as_deref(), Some("Lost"));
 }
+
+#[test]
+fn lost_writes_are_saved_from_the_named_member_even_without_a_majority() {
+    let (mut object, mut ensemble) = (object(), ensemble());
+    object.annotations_mut().insert(zke_api::LOST_WRITES_ANNOTATION.to_owned(), "shop-1".to_owned());
+    let members = [("shop-1", "CatchingUp"), ("shop-2", "InSync")]
+        .map(|(name, state)| json!({"name": name, "role": "Voter", "state": state}));
+    ensemble.status.members = serde_json::from_value(json!(members)).unwrap();
+    let request = Request::resolve(object);
+    let job = job::backup(&request, &ensemble, "shop-1", at(1));
+    assert!(json!(job).to_string().contains("ZKD_BACKUP_LOST_WRITES"));
+    let mut observation = Observation::of(None, Vec::new());
+    observation.ensemble = Some(ensemble);
+    let sources = observation.sources(&request);
+    assert_eq!(judge(&observation.attempt(&request, &sources), at(1)), Verdict::Start("shop-1"));
+}

@@ -6,7 +6,11 @@ use k8s_openapi::api::core::v1::{
 };
 use kube::ResourceExt;
 use kube::api::ObjectMeta;
-use zke_api::{ENSEMBLE_ID_ANNOTATION, FORMER_IDS_ANNOTATION, Quantity, REPLACE_ANNOTATION, Storage};
+use zke_admin::v1::{DiskState, StatusResponse};
+use zke_api::{
+    ENSEMBLE_ID_ANNOTATION, FORMER_IDS_ANNOTATION, HISTORY_CONFLICT_ANNOTATION, Quantity, REPLACE_ANNOTATION,
+    Storage,
+};
 
 use crate::model::ensemble::Ensemble;
 use crate::model::names::INSTANCE_LABEL;
@@ -34,6 +38,17 @@ pub fn next_former_ids(ensemble: &Ensemble, claim: &PersistentVolumeClaim) -> Op
     let replaced = ensemble.former_ids().find(|id| Some(*id) == mark).map(String::as_str);
     let ids: Vec<_> = replaced.into_iter().chain(former_ids(claim)).take(FORMER_IDS_MAX).collect();
     (!ids.is_empty()).then(|| ids.join(","))
+}
+
+/// Whether the history on a claim's volume conflicts with the leader's. The annotation counts unless the member answers
+/// and can read its volume.
+pub fn has_history_conflict(claim: &PersistentVolumeClaim, answer: Option<&StatusResponse>) -> bool {
+    match answer {
+        Some(answer) if !matches!(answer.disk_state(), DiskState::Corrupt | DiskState::Unspecified) => {
+            answer.history_conflict
+        }
+        _ => claim.annotations().contains_key(HISTORY_CONFLICT_ANNOTATION),
+    }
 }
 
 /// Returns the value of [`CREATED_FOR_ANNOTATION`].

@@ -1,4 +1,4 @@
-//! The settings that members apply without a restart.
+//! The settings that members apply without a restart, and the operator's [`Briefing`].
 //!
 //! They are not part of a pod template. They are in one ConfigMap, which every template mounts. So a restarted member
 //! has them too, even while the operator is down. A server of an earlier version reads them only at its start.
@@ -6,6 +6,8 @@
 use k8s_openapi::api::core::v1::{
     ConfigMap, ConfigMapKeySelector, ConfigMapVolumeSource, EnvVarSource, PodSpec, Volume,
 };
+use serde_json::json;
+use zke_admin::briefing::{self, Briefing};
 use zke_api::Server;
 
 use crate::kubernetes::pods;
@@ -40,12 +42,13 @@ pub fn fixed_zoo_cfg(ensemble: &Ensemble) -> ZooCfg {
     ZooCfg::of(format!("{fixed}dynamicConfigFile={PATH}/zoo.cfg\n"))
 }
 
-pub fn config_map(ensemble: &Ensemble) -> ConfigMap {
+pub fn config_map(ensemble: &Ensemble, briefing: &Briefing) -> ConfigMap {
     let ((live, _), filter) = (split(ensemble), log_filter(ensemble));
     let file = ("zoo.cfg".to_owned(), format!("{live}zke.logFilter={filter}\n"));
+    let briefing = (briefing::FILE.to_owned(), json!(briefing).to_string());
     ConfigMap {
         metadata: ensemble.metadata(ensemble.names.live_config_map()),
-        data: Some([file, (LOG_VARIABLE.to_owned(), filter)].into()),
+        data: Some([file, briefing, (LOG_VARIABLE.to_owned(), filter)].into()),
         ..ConfigMap::default()
     }
 }

@@ -40,7 +40,7 @@ fn made_of(ensemble: &Value) -> Value {
     let desired = ensemble.desired(jiff::Timestamp::UNIX_EPOCH);
     json!({
         "zoo.cfg": settings,
-        "live": crate::pod::live::config_map(&ensemble).data,
+        "live": crate::pod::live::config_map(&ensemble, &Default::default()).data,
         "Service": services::client(&ensemble, &Observation::default()),
         "claim": set["spec"]["volumeClaimTemplates"][0],
         "pod": set["spec"]["template"]["spec"],

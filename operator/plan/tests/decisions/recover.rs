@@ -167,3 +167,19 @@ fn a_claim_that_scaling_has_left_counts_only_if_it_may_belong_to_a_voter() {
     kept().with(|s| s.operation = Some(operation(OperationKind::ScaleDown, 3))).acts(start.clone());
     kept().with(|s| s.observed.replicas = Some(3)).acts(start);
 }
+
+#[test]
+fn a_member_with_a_conflicting_history_is_no_part_of_a_majority() {
+    let three = lost().with(|s| {
+        s.observed.disks.insert(2, disk(2, DiskState::Member));
+        s.observed.logs.insert(2, log(3, 990));
+    });
+    three.waits(Reason::MajorityIntact);
+    three.with(|s| s.observed.claims.entry(2).or_default().history_conflict = true).acts(Step::Begin(
+        Operation {
+            seed: Some(member_id(1)),
+            abandoned: Some(OURS),
+            ..Operation::new(OperationKind::Recover, 5, FRESH)
+        },
+    ));
+}

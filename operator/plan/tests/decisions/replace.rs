@@ -228,3 +228,20 @@ fn fewer_replicas_make_room_for_a_new_pod_that_finds_no_node() {
     all().with(|s| s.observed.disks.retain(|ordinal, _| *ordinal != 2)).waits(pending(&[1]));
     crowded(&[3, 4]).with(|s| s.observed.disks.retain(|ordinal, _| *ordinal > 2)).waits(pending(&[0, 1, 2]));
 }
+
+#[test]
+fn only_a_request_replaces_or_deletes_a_claim_with_a_conflicting_history() {
+    let conflicts = |s: &mut Situation| {
+        s.desired.when_scaled = ClaimRetention::Delete;
+        s.observed.claims.entry(4).or_default().history_conflict = true;
+    };
+    let outdated = Situation::running(5).with(|s| s.observed.claims.entry(4).or_default().outdated = true);
+    for situation in [Situation::running(5), away(&[4], NodeState::Gone, Duration::MAX), outdated] {
+        situation.with(conflicts).waits(Reason::unusable(4, Fault::HistoryConflict));
+    }
+    asked(5, 4).with(conflicts).acts(Step::Begin(operation(OperationKind::Replace, 5)));
+    Situation::running(3)
+        .with(|s| s.operation = Some(operation(OperationKind::ScaleDown, 3)))
+        .with(conflicts)
+        .acts(Step::Finish { replicas: 3, config_index: 40 });
+}

@@ -1,9 +1,11 @@
-//! Delivers the settings that members apply without a restart.
+//! Delivers the settings that members apply without a restart, and what the operator knows about the ensemble.
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
+use zke_admin::briefing::Briefing;
+use zke_api::MemberRole;
 
 use crate::ensemble::act::resize;
 use crate::ensemble::observe::Observation;
@@ -19,7 +21,7 @@ const ANNOTATION: &str = "zkensemble.dev/live-config";
 
 /// Applies the ConfigMap, and makes the nodes update it in the pods.
 pub async fn publish(client: &Client, ensemble: &Ensemble, observation: &Observation) -> Result<(), Error> {
-    let wanted = config_map(ensemble);
+    let wanted = config_map(ensemble, &briefing(ensemble, observation));
     apply(client, ensemble, &wanted).await?;
     let digest = digest(&wanted.data);
     let api: Api<Pod> = Api::namespaced(client.clone(), &ensemble.names.namespace);
@@ -33,4 +35,22 @@ pub async fn publish(client: &Client, ensemble: &Ensemble, observation: &Observa
         tracing::debug!(error = error.chain(), "cannot annotate a pod: new settings are delayed");
     }
     Ok(())
+}
+
+fn briefing(ensemble: &Ensemble, observation: &Observation) -> Briefing {
+    let Ensemble { names, status, .. } = ensemble;
+    // An id is fenced only after another one is latched: until then, a restore can still be cancelled.
+    let is_replaced = |id: &&str| status.ensemble_id.as_ref().is_some_and(|present| present != id);
+    // A new member must be found through DNS once. Otherwise it would get the vote with a wrong `clusterDomain`.
+    let voters = status.members.iter().filter(|member| {
+        ensemble.is_initialized() && !matches!(member.role, MemberRole::Learner | MemberRole::Outside)
+    });
+    let addresses = voters.filter_map(|member| {
+        let pod = observation.pods.get(&names.pod_ordinal(&member.name)?)?;
+        Some((names.peer_address(&member.name), pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?))
+    });
+    Briefing {
+        former_ids: observation.former_ids(ensemble).filter(is_replaced).map(str::to_owned).collect(),
+        addresses: addresses.collect(),
+    }
 }

@@ -6,9 +6,9 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::Patch;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
-use zke_api::{Quantity, Storage};
+use zke_api::{HISTORY_CONFLICT_ANNOTATION, Quantity, Storage};
 
-use crate::ensemble::claims::{capacity, may_be_replaced, requested_bytes};
+use crate::ensemble::claims::{capacity, has_history_conflict, may_be_replaced, requested_bytes};
 use crate::ensemble::earlier_releases::{claim_correction, stamp};
 use crate::ensemble::observe::Observation;
 use crate::error::Error;
@@ -122,6 +122,26 @@ pub async fn patch_claim_owners(
             patched => patched
                 .map(drop)
                 .map_err(Error::kubernetes(format!("removing the owner of PersistentVolumeClaim {name}")))?,
+        }
+    }
+    Ok(())
+}
+
+/// Keeps [`HISTORY_CONFLICT_ANNOTATION`] equal to the last answer of each member.
+pub async fn mark_conflicts(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &Observation,
+) -> Result<(), Error> {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    for (ordinal, claim) in &observation.claims {
+        let conflicts = has_history_conflict(claim, observation.answers.get(ordinal));
+        if conflicts != has_history_conflict(claim, None) {
+            let annotations = json!({HISTORY_CONFLICT_ANNOTATION: conflicts.then_some("true")});
+            let patch = json!({"metadata": {"uid": claim.uid(), "annotations": annotations}});
+            let name = claim.name_any();
+            let patched = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await;
+            patched.map_err(Error::kubernetes(format!("annotating PersistentVolumeClaim {name}")))?;
         }
     }
     Ok(())

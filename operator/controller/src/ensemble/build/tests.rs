@@ -35,7 +35,7 @@ fn render(ensemble: &Ensemble) -> String {
     let documents = [
         serde_saphyr::to_string(&service_account::service_account(ensemble)),
         serde_saphyr::to_string(&config_map::config_map(ensemble, &config)),
-        serde_saphyr::to_string(&crate::pod::live::config_map(ensemble)),
+        serde_saphyr::to_string(&crate::pod::live::config_map(ensemble, &Default::default())),
         serde_saphyr::to_string(&discovery::discovery(ensemble, &observation)),
         serde_saphyr::to_string(&services::headless(ensemble, &observation)),
         serde_saphyr::to_string(&services::client(ensemble, &observation)),

@@ -7,7 +7,7 @@ use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Client, Resource, ResourceExt};
-use zke_api::{ZkBackup, ZkEnsemble};
+use zke_api::{LOST_WRITES_ANNOTATION, ZkBackup, ZkEnsemble};
 
 use crate::kubernetes::api;
 use crate::model::ensemble::Ensemble;
@@ -36,8 +36,8 @@ impl Backups {
         changes.filter_map(async |backup| ensemble_of(backup.ok()?)).boxed()
     }
 
-    /// Returns the ensemble's own backups, running or ended, except those that cannot be read. `None` until all are
-    /// known.
+    /// Returns the ensemble's own backups, running or ended, except those that cannot be read or have only a conflicting
+    /// history. `None` until all are known.
     pub fn of(&self, ensemble: &Ensemble) -> Option<Vec<ZkBackup>> {
         let names = &ensemble.names;
         let has = |namespace: &Option<String>| namespace.as_ref().is_none_or(|it| *it == names.namespace);
@@ -48,6 +48,7 @@ impl Backups {
         let own = readable.filter(|backup| {
             backup.namespace().as_deref() == Some(names.namespace.as_str())
                 && backup.spec.ensemble_ref.name == names.name
+                && !backup.annotations().contains_key(LOST_WRITES_ANNOTATION)
         });
         Some(own.cloned().collect())
     }

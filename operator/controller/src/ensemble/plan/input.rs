@@ -108,7 +108,8 @@ impl Observation {
         (carried && noticed).then_some(revision)
     }
 
-    fn former_ids<'a>(&'a self, ensemble: &'a Ensemble) -> impl Iterator<Item = &'a str> {
+    /// Returns the ids that the ensemble had before its recoveries and restores, from its status and its claims.
+    pub fn former_ids<'a>(&'a self, ensemble: &'a Ensemble) -> impl Iterator<Item = &'a str> {
         let ours = self.claims.values().filter(|claim| ensemble.has_marked(*claim));
         // A user can return to the data of a former id, by removing the marks from the claims.
         let noted = ours
@@ -140,6 +141,7 @@ impl Observation {
             // The present StatefulSet would create another outdated claim.
             outdated: claims::is_outdated(&ensemble.spec.storage, claim) && !self.is_next_set_refused,
             replace_asked: claims::is_replace_requested(claim),
+            history_conflict: claims::has_history_conflict(claim, self.answers.get(&ordinal)),
             lost: claims::is_lost(claim),
             volume_forbidden: self.volumes.forbidden.contains(&ordinal),
         }

@@ -96,8 +96,10 @@ impl Run<'_> {
         observation.refusal = admission::check(client, ensemble, &observation, &missing, &mut template).await;
         observation.resizes = resize::examine(client, ensemble, &observation, &template).await;
         outcomes.note(Part::NetworkPolicy, self.guard_ports(&template, &mut observation).await)?;
-        // Removing the owners of claims protects data, so it must not depend on the other calls.
-        outcomes.note(Part::ClaimOwners, patch_claim_owners(client, ensemble, &observation).await)?;
+        // Marking claims and removing their owners protects data, so it must not depend on the other calls.
+        let marked = storage::mark_conflicts(client, ensemble, &observation).await;
+        outcomes
+            .note(Part::ClaimOwners, patch_claim_owners(client, ensemble, &observation).await.and(marked))?;
         observation.lowering_failure = storage::lower_requests(client, ensemble, &observation).await;
         let passive = apply_passive(client, ensemble, &template, &revisions, &observation).await;
         outcomes.note(Part::PodObjects, passive)?;

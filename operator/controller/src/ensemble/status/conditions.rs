@@ -344,6 +344,12 @@ impl Report<'_> {
                 return ("PodLabelsMissing", self.explain_unreachable());
             }
             Reason::NoLeader if !self.cut_off.is_empty() => return (UNREACHABLE, self.explain_unreachable()),
+            Reason::Faulty { ordinal, fault: zke_plan::Fault::HistoryConflict, .. } => Some(format!(
+                "{}The ZkBackup needs the annotation {}: {}",
+                self.unreachable_prefix(),
+                zke_api::LOST_WRITES_ANNOTATION,
+                self.ensemble.names.pod(*ordinal)
+            )),
             Reason::Faulty { ordinal, .. } => Some(format!(
                 "{}To replace it now: {}",
                 self.unreachable_prefix(),
