@@ -3,12 +3,15 @@
 //! One case of each kind runs by default. With `ZKE_FULL=1`, each member is lost in turn, and upgrades begin with
 //! programs that are built from earlier commits.
 
+mod dns;
 mod limits;
 mod member;
+mod old_volumes;
 mod previous;
 mod recovery;
 mod release;
 mod replace;
+mod slow_start;
 mod tenant;
 mod upgrade;
 mod volumes;

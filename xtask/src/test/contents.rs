@@ -38,6 +38,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
             "e2e::pods::placement::a_majority_on_one_node_or_in_one_zone_of_several_is_reported",
             "e2e::life::limits::the_operator_respects_watch_namespaces_and_max_concurrent_updates",
             "e2e::life::tenant::a_tenant_tests_its_chart_and_deletes_its_namespace",
+            "e2e::life::old_volumes::a_majority_from_before_a_recovery_serves_nobody_until_it_is_chosen",
             "e2e::life::replace::a_member_whose_node_is_lost_gets_a_volume_on_another_node",
             "e2e::operations::a_node_is_drained_in_the_middle_of_an_update",
             "e2e::operations::a_killed_operator_continues_its_operation",
@@ -62,7 +63,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
     (Buckets, &["zkd::archive::bucket::", "cli::zke::backups::bucket::"]),
     (Stores, &["zkd::archive::bucket::a_backup_in_azure"]),
     (Migration, &["zkd::archive::zookeeper::", "zkd::archive::beside_zookeeper::"]),
-    (Disks, &["zkd::members::"]),
+    (Disks, &["zkd::members::", "zkd::archive::lost_writes::"]),
     (Release, &["xtask::release::"]),
     (Tools, &["lib-zke_net::", "lib-zke_kit::", "bin-xtask::"]),
 ];

@@ -110,7 +110,8 @@ pub const STAGES: [Long; 33] = [
     long(Gaps, 2, SERVER, "server/consensus/src/raft server/consensus/src/elections server/consensus/src/leadership
         testing/bench/src/ xtask/src/gaps"),
     long(PodBench, 12, "xtask/src/servers", "testing/bench/ xtask/src/bench"),
-    long(Disks, 1, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install"),
+    long(Disks, 2, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install
+        server/consensus/src/history server/consensus/src/snapshots/continuity server/zkd/tests/archive/lost_writes"),
     long(Release, 1, "charts/ CHANGELOG", "xtask/src/release xtask/src/image xtask/tests/release xtask/tests/registry
         docs/internals/release"),
     long(Tools, 1, "", "xtask/src/test/linters xtask/src/image server/net/src/accepted testing/kit/src/conda"),
