@@ -67,7 +67,7 @@ pub const STAGES: [Long; 33] = [
         operator/controller/src/ensemble/restore cli/src/operate/restore server/backups/ server/zkd/src/admin
         server/zkd/src/commands/restore server/zkd/src/commands/subtree server/zkd/src/commands/verify e2e/tests/restore
         docs/tasks/restore docs/tasks/buckets docs/tasks/back-up docs/tasks/tls.md"),
-    long(Memory, 15, CLUSTER, "server/consensus/src/space server/consensus/src/leadership/growth server/tree/src/state/growth
+    long(Memory, 20, CLUSTER, "server/consensus/src/space server/consensus/src/leadership/growth server/tree/src/state/growth
         server/tree/src/collections server/zkd/src/process/memory server/zkd/src/process/container e2e/clients/fill
         e2e/tests/memory"),
     long(AddOns, 20, CLUSTER, "operator/plan/src/replace operator/plan/src/recover operator/plan/src/certificates
