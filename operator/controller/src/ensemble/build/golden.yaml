@@ -54,6 +54,7 @@ apiVersion: v1
 kind: ConfigMap
 data:
   RUST_LOG: info,openraft=error,h2=error,hyper=error,tonic=error,rustls=error
+  ensemble.json: "{\"addresses\":{},\"formerIds\":[]}"
   zoo.cfg: |
     maxClientCnxns=60
     4lw.commands.whitelist=ruok,srvr,mntr,stat

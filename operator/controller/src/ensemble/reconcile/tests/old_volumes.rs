@@ -21,7 +21,9 @@ async fn members_learn_the_addresses_of_voters_and_only_ids_that_have_a_successo
     let running = new.after(6).await;
     let moved = briefing(&running.with("pods/zk-1", json!({"status": {"podIP": "127.0.0.9"}}))).await;
     assert_eq!(json!(moved.addresses)["zk-1.zk-headless.retail.svc.cluster.local:2888"], "127.0.0.9");
-    let two_voters = Cluster { members: 2, ..running.clone() }.after(1).await;
+    let mut members = running.status()["members"].clone();
+    members[2]["role"] = json!("Learner");
+    let two_voters = running.with("zkensembles/zk", json!({"status": {"members": members}}));
     assert_eq!(briefing(&two_voters).await.addresses.len(), 2);
 
     let present = running.status()["ensembleID"].as_str().unwrap();
