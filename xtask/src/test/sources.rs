@@ -53,7 +53,8 @@ impl Revision {
     }
 }
 
-/// Returns all files except for the results of builds, and hidden files other than those of Cargo and CI. Works without Git.
+/// Returns all files except for the results of builds, and hidden files other than those of Cargo, CI and Docker.
+/// Works without Git.
 pub fn list(checkout: &Checkout) -> Result<Vec<PathBuf>> {
     let (mut folders, mut files) = (vec![PathBuf::new()], Vec::new());
     while let Some(folder) = folders.pop() {
@@ -64,6 +65,7 @@ pub fn list(checkout: &Checkout) -> Result<Vec<PathBuf>> {
             if name == "target"
                 || name == "__pycache__"
                 || name != ".ci"
+                    && name != ".dockerignore"
                     && name != ".github"
                     && name != ".cargo"
                     && name.to_string_lossy().starts_with('.')
