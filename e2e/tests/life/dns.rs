@@ -16,7 +16,7 @@ fn restarted_members_rejoin_at_new_addresses_without_dns() -> Result<()> {
     let before = Member::all(&scenario)?;
     // No name server listens in a member's pod. The last member of the update rejoins while no member has DNS.
     let no_dns = json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["127.0.0.1"]}});
-    ensemble.patch(&json!({"podTemplate": {"spec": no_dns}}))?;
+    ensemble.patch(&json!({"spec": {"podTemplate": {"spec": no_dns}}}))?;
     ensemble.wait_until_ready()?;
     ensure!(ensemble.pods()?.iter().all(|pod| pod["spec"]["dnsPolicy"] == "None"), "a pod still has DNS");
     for (old, new) in before.iter().zip(Member::all(&scenario)?) {
