@@ -103,7 +103,8 @@ fn distinct_acls_in_flight_exceed_the_share_by_at_most_one_batch() {
         start(&world, 15).await;
         propose_on_all(&world, |member| {
             let entry = |host| Acl { perms: perms::ALL, id: Id::new("ip", format!("::{member}:{host}")) };
-            let (path, acl) = (format!("/acl-{member}"), (0..400).map(entry).collect());
+            // Without the open entry, the test could not see the node.
+            let (path, acl) = (format!("/acl-{member}"), (0..400).map(entry).chain([Acl::open()]).collect());
             vec![write(WriteOp::Create { path, data: None, acl, flags: 0, with_stat: false })]
         })
         .await;
