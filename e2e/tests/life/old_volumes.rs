@@ -5,6 +5,7 @@ use serde_json::json;
 use zke_e2e::backups::claim;
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
+use zke_e2e::network::NODES;
 use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
 use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
@@ -18,9 +19,21 @@ const EMPTY: &str = "rm -f identity history log-* snapshot-*";
 
 /// Runs a command on the volume of each member, and then restarts their pods.
 fn restart_after(scenario: &Scenario, members: &[Member], command: &str) -> Result<()> {
-    members.iter().try_for_each(|member| member.on_volume(scenario, command).map(drop))?;
+    for member in members {
+        with_mounted_volume(scenario, member)?.on_volume(scenario, command)?;
+    }
     let pods: Vec<_> = members.iter().map(|member| format!("{NAME}-{}", member.ordinal)).collect();
     scenario.run(&format!("delete pods --ignore-not-found {}", pods.join(" "))).map(drop)
+}
+
+/// Waits until the member's present pod has mounted the volume, which may have followed it to another node.
+fn with_mounted_volume(scenario: &Scenario, member: &Member) -> Result<Member> {
+    wait_for(&format!("the volume of member {}", member.ordinal), READY_LIMIT, || {
+        let pod = scenario.get(&format!("pods/{NAME}-{}", member.ordinal))?;
+        let has_started = pod["status"]["containerStatuses"][0]["containerID"].is_string();
+        let node = NODES.into_iter().find(|node| has_started && pod["spec"]["nodeName"] == node.name());
+        Ok(node.map(|node| Member { node, ..member.clone() }))
+    })
 }
 
 /// Stops members until [`start`]: their new pods cannot lock the volume.
