@@ -30,7 +30,7 @@ impl Checksum {
 
     /// The checksum of the bytes so far, in lower-case hex.
     pub fn hex(&self) -> String {
-        format!("{:x}", self.0.lock().0.clone().finalize())
+        hex::encode(self.0.lock().0.clone().finalize())
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {

@@ -46,7 +46,7 @@ pub fn is_signed_by(certificate: &CertificateDer<'_>, ca: &CertificateDer<'_>) -
 /// Identifies the content of the file with the CAs that a member trusts: SHA-256 in hex. Members report it, so that the
 /// operator can detect when all of them trust a new CA.
 pub fn digest_of_cas(pem: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(pem))
+    hex::encode(Sha256::digest(pem))
 }
 
 /// The valid certificates of ZkUsers. Every other certificate of their CA is revoked.
@@ -69,7 +69,7 @@ impl UserCertificates {
 /// Identifies the subject and the key of a certificate: SHA-256 in hex. A renewal changes neither.
 pub fn holder(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    Some(format!("{:x}", Sha256::digest([parsed.subject().as_raw(), parsed.public_key().raw].concat())))
+    Some(hex::encode(Sha256::digest([parsed.subject().as_raw(), parsed.public_key().raw].concat())))
 }
 
 /// The `zkensemble://…` name of the certificate. `None` if there is none or more than one, because
