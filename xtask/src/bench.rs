@@ -269,12 +269,12 @@ pub fn build(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
 fn build_packages(checkout: &Checkout, packages: &[&str], progress: &Progress) -> Result<PathBuf> {
     progress.step(&format!("build {} (release)", packages.join(", ")), |step| {
         build::cargo(checkout)
-            .args(["build", "--locked", "--release"])
+            .args(["build", "--locked", "--profile=dist"])
             .args(packages.iter().flat_map(|package| ["--package", package]))
             .within(BUILD_LIMIT)
             .logged(&checkout.path("target/build-logs/bench.log"), step)
     })?;
-    Ok(checkout.cargo_target().join("release"))
+    Ok(checkout.cargo_target().join("dist"))
 }
 
 /// Installs what these servers need. Returns the folder with ZooKeeper's jars, if it is one of them.

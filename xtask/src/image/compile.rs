@@ -43,7 +43,7 @@ impl Profile {
         match self {
             Self::Dev => "dev",
             Self::Quick => "quick",
-            Self::Release | Self::Pgo => "release",
+            Self::Release | Self::Pgo => "dist",
         }
     }
 }

@@ -32,7 +32,7 @@ pub fn compile(checkout: &Checkout, profile: Profile, progress: &Progress) -> Re
     let (options, folder): (&[&str], _) = match profile {
         // The whole workspace has the features of the tests' libraries, which are compiled already.
         Profile::Dev | Profile::Quick => (&["--workspace"], "debug"),
-        Profile::Release | Profile::Pgo => (&["--release", "--package", SERVER], "release"),
+        Profile::Release | Profile::Pgo => (&["--profile=dist", "--package", SERVER], "dist"),
     };
     let target = checkout.cargo_target().join("kerberos");
     let cargo = build::cargo(checkout)
