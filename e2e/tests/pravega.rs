@@ -108,3 +108,39 @@ fn a_second_move_does_not_serve_the_claims_of_the_first() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --only pravega"]
+fn a_cluster_that_is_installed_again_reports_old_data_unless_its_label_has_deleted_it() -> Result<()> {
+    with_controller("installed-again", Rules::for_ensembles(&[1]), |scenario, mut cluster| {
+        cluster["spec"]["replicas"] = json!(1);
+        cluster["spec"]["storageType"] = json!("ephemeral");
+        cluster["spec"]["ephemeral"] = json!({"emptydirvolumesource": {"sizeLimit": "300Mi"}});
+        let zke = |command: &str| document::typed(scenario, &format!("zke -e {NAME} {command}"));
+        // Returns the message of the condition, and leaves data behind.
+        let install_and_delete = |cluster: &Value, has_old_data: bool| {
+            scenario.apply(cluster)?;
+            let ready = wait_until_ready(scenario, 1)?;
+            ensure!((condition(&ready, "OldData") == Some("True")) == has_old_data, "{ready:#}");
+            ensure!(zke("ls /")?.contains("security.json") == has_old_data);
+            if !has_old_data {
+                zke("create /security.json")?;
+            }
+            scenario.run(&format!("delete zookeepercluster {NAME}"))?;
+            Ok(json!(find_condition(&ready, "OldData"))["message"].to_string())
+        };
+        install_and_delete(&cluster, false)?;
+        install_and_delete(&cluster, true)?;
+        ensure!(scenario.run("get events --field-selector reason=OldData")?.contains("To discard it"));
+        scenario.run(&format!("delete zke {NAME} --cascade=foreground"))?;
+        let advice = install_and_delete(&cluster, true)?;
+        document::run_commands(
+            scenario,
+            &Vec::from_iter(advice.split('`').skip(1).step_by(2).map(str::to_owned)),
+        )?;
+
+        cluster["metadata"]["labels"]["zkensemble.dev/delete-with-cluster"] = json!("true");
+        install_and_delete(&cluster, false)?;
+        install_and_delete(&cluster, false).map(drop)
+    })
+}

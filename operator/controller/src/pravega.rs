@@ -4,6 +4,7 @@
 
 mod objects;
 mod observe;
+mod old_data;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -98,11 +99,16 @@ impl Reconciler for Clusters {
                 .await
             }
         };
+        let old_data = old_data::find(client, cluster, ensemble.as_ref()).await?;
+        if let Some(message) = &old_data {
+            old_data::announce(&context.recorder, cluster, message).await;
+        }
         let ensemble = ensemble.map(Ensemble::resolve);
         let next = status::next(
             cluster,
             ensemble.as_ref(),
             &translation.ignored,
+            old_data,
             applied.as_ref().err(),
             Timestamp::now(),
         );

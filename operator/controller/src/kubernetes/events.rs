@@ -1,7 +1,8 @@
 //! Creates and publishes events.
 
+use k8s_openapi::api::core::v1::ObjectReference;
+use kube::Resource;
 use kube::runtime::events::{Event, EventType, Recorder};
-use kube::{Resource, ResourceExt};
 
 use crate::error::Error;
 use crate::text::digest;
@@ -13,10 +14,14 @@ pub async fn publish<K>(recorder: &Recorder, object: &K, events: Vec<Event>)
 where
     K: Resource<DynamicType = ()>,
 {
-    let reference = object.object_ref(&());
+    publish_at(recorder, &object.object_ref(&()), events).await;
+}
+
+/// Like [`publish`], for an object of any kind.
+pub async fn publish_at(recorder: &Recorder, reference: &ObjectReference, events: Vec<Event>) {
     for event in events {
-        if let Err(error) = recorder.publish(&event, &reference).await {
-            tracing::debug!(object = object.name_any(), %error, "an event could not be written");
+        if let Err(error) = recorder.publish(&event, reference).await {
+            tracing::debug!(object = reference.name, %error, "an event could not be written");
         }
     }
 }

@@ -16,9 +16,9 @@ use crate::model::names::HTTP_PORT;
 
 /// Label on a ZkEnsemble that follows the ZookeeperCluster of its name.
 pub const SERVES_LABEL: &str = "zkensemble.dev/zookeeper-cluster";
-/// Annotation on a ZookeeperCluster. Without it, nothing is deleted with that object, because uninstalling pravega's
-/// chart deletes all of them.
-pub const DELETE_ANNOTATION: &str = "zkensemble.dev/delete-with-cluster";
+/// Annotation or label on a ZookeeperCluster; Solr's operator can set only labels. Without it, nothing is deleted with
+/// that object, because uninstalling pravega's chart deletes all of them.
+pub const DELETE_KEY: &str = "zkensemble.dev/delete-with-cluster";
 /// The prefix of the ensemble's claims. Those of the old servers have `data`.
 pub const CLAIM_PREFIX: &str = "zke";
 /// The labels by which users delete the objects of the old servers. The ZkEnsemble and its claims do not get them.
@@ -56,7 +56,16 @@ impl Metadata for ZookeeperCluster {
 
 impl ZookeeperCluster {
     pub fn asks_for_deletion(&self) -> bool {
-        self.annotations().get(DELETE_ANNOTATION).is_some_and(|value| value == "true")
+        self.annotations()
+            .get(DELETE_KEY)
+            .or(self.labels().get(DELETE_KEY))
+            .is_some_and(|value| value == "true")
+    }
+
+    /// Whether pravega's operator would delete the data with the cluster.
+    pub fn has_disposable_data(&self) -> bool {
+        self.spec["storageType"].as_str().is_some_and(|it| it.eq_ignore_ascii_case("ephemeral"))
+            || self.spec["persistence"]["reclaimPolicy"] == "Delete"
     }
 
     /// For pravega's operator, 0 means the default.

@@ -8,6 +8,7 @@ use zke_api::condition::{self, condition};
 use zke_plan::OperationKind;
 
 use super::objects::ZookeeperCluster;
+use super::old_data::OLD_DATA;
 use crate::error::Error;
 use crate::kubernetes::conditions::keep_unchanged;
 use crate::model::ensemble::Ensemble;
@@ -16,6 +17,7 @@ pub fn next(
     cluster: &ZookeeperCluster,
     ensemble: Option<&Ensemble>,
     ignored: &[String],
+    old_data: Option<String>,
     error: Option<&Error>,
     now: Timestamp,
 ) -> Value {
@@ -29,6 +31,7 @@ pub fn next(
         ("Upgrading", ensemble.is_some_and(|it| it.is_in(OperationKind::Update)), None),
         ("Error", failure.is_some(), failure),
         ("FieldsIgnored", !ignored.is_empty(), Some((String::new(), ignored.join(", ")))),
+        (OLD_DATA, old_data.is_some(), old_data.map(|message| ("ClusterCreatedAgain".to_owned(), message))),
     ]
     .map(|(type_, holds, said)| {
         let (reason, message) = said.unwrap_or_default();

@@ -1,6 +1,6 @@
 use serde_json::from_value;
 
-use super::objects::DELETE_ANNOTATION;
+use super::objects::DELETE_KEY;
 use super::*;
 
 /// Returns the object that Solr's operator writes.
@@ -16,10 +16,16 @@ fn with(spec: Value) -> translate::Translation {
 }
 
 #[test]
-fn nothing_is_deleted_with_a_cluster_unless_it_has_the_annotation() {
-    let mut cluster = of_solr();
-    for (annotation, owners, policy) in [("false", 0, "Retain"), ("true", 1, "Delete")] {
-        cluster.annotations_mut().insert(DELETE_ANNOTATION.to_owned(), annotation.to_owned());
+fn nothing_is_deleted_with_a_cluster_unless_it_has_the_annotation_or_the_label() {
+    for (annotation, label, owners, policy) in [
+        (None, None, 0, "Retain"),
+        (Some("false"), Some("true"), 0, "Retain"),
+        (Some("true"), None, 1, "Delete"),
+        (None, Some("true"), 1, "Delete"),
+    ] {
+        let (mut cluster, entry) = (of_solr(), |value: &str| (DELETE_KEY.to_owned(), value.to_owned()));
+        cluster.annotations_mut().extend(annotation.map(entry));
+        cluster.labels_mut().extend(label.map(entry));
         let ensemble: ZkEnsemble = from_value(objects::ensemble(
             &cluster,
             translate::spec(&cluster).accepted().unwrap(),
@@ -107,11 +113,11 @@ fn the_status_replaces_that_of_the_old_servers_once() {
     cluster.status =
         json!({"replicas": 5, "readyReplicas": 5, "conditions": [{"type": "PodsReady", "status": "True"}]});
     let error = Error::Spec("why".to_owned());
-    cluster.status = status::next(&cluster, None, &[], Some(&error), Timestamp::UNIX_EPOCH);
+    cluster.status = status::next(&cluster, None, &[], None, Some(&error), Timestamp::UNIX_EPOCH);
     let shown = ["/replicas", "/readyReplicas", "/conditions/0/status", "/conditions/2/message"]
         .map(|at| cluster.status.pointer(at));
     assert_eq!(json!(shown), json!([5, 0, "False", "why"]));
-    assert_eq!(status::next(&cluster, None, &[], Some(&error), Timestamp::now()), cluster.status);
+    assert_eq!(status::next(&cluster, None, &[], None, Some(&error), Timestamp::now()), cluster.status);
 }
 
 #[test]

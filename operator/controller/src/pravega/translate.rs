@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use zke_api::{Bootstrap, Import, ServerClaim, is_reserved_key};
 use zke_keys::Effect;
 
-use super::objects::{CLAIM_PREFIX, DELETE_ANNOTATION, ZookeeperCluster};
+use super::objects::{CLAIM_PREFIX, DELETE_KEY, ZookeeperCluster};
 use crate::error::Error;
 use crate::model::ensemble::MEMBERS_MAX;
 
@@ -74,7 +74,7 @@ pub fn spec(cluster: &ZookeeperCluster) -> Translation {
     }
     it.retention(cluster);
     SAME.into_iter().for_each(|(from, to)| it.copy(from, to));
-    it.labels(&cluster.name_any());
+    it.labels(cluster);
     it.pod();
     it.settings();
     report(&it.rest, "", &mut it.ignored);
@@ -133,16 +133,21 @@ impl Translation {
         } else {
             let field = if is_ephemeral { "storageType" } else { "persistence.reclaimPolicy" };
             self.ignored
-                .push(format!("{field} (claims are kept without the annotation {DELETE_ANNOTATION})"));
+                .push(format!("{field} (claims are kept without the label or annotation {DELETE_KEY})"));
         }
     }
 
-    fn labels(&mut self, name: &str) {
+    fn labels(&mut self, cluster: &ZookeeperCluster) {
+        let name = cluster.name_any();
         let mut labels = Map::from_iter([("release".to_owned(), json!(name))]);
         for (from, to) in
             [("/labels", "/inheritedMetadata/labels"), ("/pod/labels", "/podTemplate/metadata/labels")]
         {
             for (key, value) in self.take_fields(from) {
+                // Solr's operator repeats the labels of the object here.
+                if key == DELETE_KEY && cluster.labels().contains_key(DELETE_KEY) {
+                    continue;
+                }
                 if OWN_LABELS.iter().any(|own| key.starts_with(own)) {
                     self.ignored.push(format!("the label {key}"));
                 } else {
