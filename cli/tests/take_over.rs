@@ -11,4 +11,6 @@ mod page;
 mod peers;
 mod proof;
 mod proxy;
+mod rehearsal;
+mod same_ports;
 mod scene;

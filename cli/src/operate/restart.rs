@@ -6,6 +6,7 @@ use anyhow::Result;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
+use zke_admin::follow::{FollowRequest, NewMember};
 use zke_admin::insight::Summary;
 use zke_admin::v1::RestartRequest;
 use zke_api::RESTARTED_AT_ANNOTATION;
@@ -65,7 +66,12 @@ async fn processes(target: &Target<'_>, wait: &Wait, format: Format) -> Result<(
     for (member, before) in &local {
         let others: Vec<_> =
             target.survey().await.into_iter().filter_map(|(_, summary)| summary.ok()).collect();
-        expect_majority_without(before, &others)?;
+        // The client ports of members that follow may be ZooKeeper's, so this member asks them.
+        let following = match before.following {
+            true => member.follow(&FollowRequest::Probe).await.map(|state| state.members).unwrap_or_default(),
+            false => Vec::new(),
+        };
+        expect_majority_without(before, &others, &following)?;
         let request = RestartRequest { expect_incarnation: before.incarnation };
         match member.admin(async |admin| admin.restart(request).await).await {
             Err(error) if Exit::of(&error) != Exit::Unavailable => return Err(error),
@@ -73,12 +79,18 @@ async fn processes(target: &Target<'_>, wait: &Wait, format: Format) -> Result<(
             _ => {}
         }
         let is_back = async || {
-            let is_back =
-                member.summary().await.is_ok_and(|now| now.incarnation > before.incarnation && now.serving);
+            let is_back = member
+                .summary()
+                .await
+                .is_ok_and(|now| now.incarnation > before.incarnation && is_ready(&now));
             Ok(if is_back {
                 Break(())
             } else {
-                Continue(format!("waiting until {} serves again", before.name))
+                Continue(format!(
+                    "waiting until {} {} again",
+                    before.name,
+                    if before.following { "follows" } else { "serves" }
+                ))
             })
         };
         until(&bar, wait.timeout, is_back).await?;
@@ -89,16 +101,25 @@ async fn processes(target: &Target<'_>, wait: &Wait, format: Format) -> Result<(
     done(format, json!({"restarted": names}), &format!("restarted {}", names.join(", ")))
 }
 
+/// Whether a member serves clients, or would do so after a take-over.
+fn is_ready(member: &Summary) -> bool {
+    member.serving || member.following
+}
+
 /// Fails unless the other serving voters are a majority. With one or two voters that is impossible, so it is enough
 /// that all others serve.
-fn expect_majority_without(member: &Summary, known: &[Summary]) -> Result<()> {
+fn expect_majority_without(member: &Summary, known: &[Summary], following: &[NewMember]) -> Result<()> {
     let voters = || member.peers.iter().filter(|peer| peer.votes);
     let others = || voters().filter(|peer| peer.name != member.name);
-    let serves = |one: &Summary| one.serving && one.ensemble_id == member.ensemble_id;
-    let serving =
-        others().filter(|peer| known.iter().any(|one| one.name == peer.name && serves(one))).count();
+    let serves = |one: &Summary| is_ready(one) && one.ensemble_id == member.ensemble_id;
+    let serving = others()
+        .filter(|peer| {
+            known.iter().any(|one| one.name == peer.name && serves(one))
+                || following.iter().any(|one| one.name == peer.name && one.is_ready)
+        })
+        .count();
     let needed = (voters().count() / 2 + 1).min(others().count());
-    if member.serving && serving < needed {
+    if is_ready(member) && serving < needed {
         return Err(Exit::Conflict.because(format!(
             "{} was not restarted: {needed} other voters must serve, but only {serving} can be seen. Start them, and name all servers with --hosts",
             member.name
@@ -126,7 +147,7 @@ mod tests {
             })
         };
         let own = of("own");
-        assert!(expect_majority_without(&own[0], &own).is_ok());
-        assert!(expect_majority_without(&own[0], &of("other")).is_err());
+        assert!(expect_majority_without(&own[0], &own, &[]).is_ok());
+        assert!(expect_majority_without(&own[0], &of("other"), &[]).is_err());
     }
 }

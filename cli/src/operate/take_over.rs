@@ -4,9 +4,12 @@
 //! old servers are started only after an abort is committed. This command keeps no state, so it can be repeated after an
 //! interruption at any point. [`steps`] chooses each step, and this module takes it.
 
+mod checks;
 pub mod compare;
 mod hazards;
+mod host_names;
 mod members;
+mod old_pod;
 mod readers;
 mod service;
 mod shell;
@@ -16,6 +19,7 @@ mod tails;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::{Duration, Instant};
 
@@ -25,6 +29,7 @@ use serde_json::json;
 use zke_admin::follow::{FollowAnswer, FollowRequest};
 use zke_wire::Zxid;
 
+use self::checks::Checks;
 use self::members::Members;
 use self::shell::{Commands, Shell};
 use self::stateful_set::{OldSet, SetOptions};
@@ -45,9 +50,12 @@ pub struct TakeOver {
     /// End an interrupted take-over, and start the old servers again
     #[arg(long, conflicts_with = "dry_run")]
     abort: bool,
-    /// Continue although zke status lists requests that zkd would refuse
+    /// Continue although zke status lists requests that zkd would refuse, or a new member is down
     #[arg(long)]
     accept_warnings: bool,
+    /// An old server whose machine is off and stays off: its host, HOST:PORT, $NUMBER or pod. Can be repeated
+    #[arg(long, value_name = "SERVER", value_delimiter = ',')]
+    switched_off: Vec<String>,
     /// How long each step may take
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = crate::common_args::duration)]
     timeout: Duration,
@@ -57,7 +65,7 @@ pub struct TakeOver {
     set: SetOptions,
 }
 
-/// The user's way to control the old servers. Each step can be repeated.
+/// The user's way to control the old servers. Each step can be repeated, and skips those that are switched off.
 trait OldServers {
     /// Refuses a take-over that would be unsafe, and prepares [`OldServers::tails`]. Stops nothing.
     async fn prepare(&self) -> Result<()>;
@@ -96,28 +104,39 @@ pub async fn run(target: &Target<'_>, asked: &TakeOver, format: Format) -> Resul
         TakeOver { dry_run: true, .. } => Goal::Rehearse,
         _ => Goal::TakeOver,
     };
-    let command = Move { goal, accepts_warnings: asked.accept_warnings, note: output::note };
-    let message = match OldSet::find(target, &asked.set, &state.servers, asked.timeout).await? {
+    let switched_off = asked.switched_off.iter().map(|name| checks::position(&state.servers, name));
+    let checks = Checks {
+        accepts_warnings: asked.accept_warnings,
+        switched_off: switched_off.collect::<Result<_>>()?,
+    };
+    let command = Move { goal, checks: &checks, note: output::note };
+    let message = match OldSet::find(target, &asked.set, &state.servers, &checks, asked.timeout).await? {
         Some(set) => {
             let outcome = command.run(&members, &set, &state).await;
             set.clean_up().await;
             outcome?
         }
         None => {
-            command.run(&members, &Shell::of(&asked.commands, &state.servers, asked.timeout)?, &state).await?
+            command
+                .run(
+                    &members,
+                    &Shell::of(&asked.commands, &state.servers, &checks.switched_off, asked.timeout)?,
+                    &state,
+                )
+                .await?
         }
     };
     done(format, json!({"takenOver": !state.status.is_active() || goal == Goal::TakeOver}), &message)
 }
 
-struct Move {
+struct Move<'a> {
     goal: Goal,
-    accepts_warnings: bool,
+    checks: &'a Checks,
     /// Shows the progress to the user.
     note: fn(&str),
 }
 
-impl Move {
+impl Move<'_> {
     /// Takes steps until the command has its final message.
     async fn run(
         &self,
@@ -125,7 +144,7 @@ impl Move {
         old: &impl OldServers,
         state: &FollowAnswer,
     ) -> Result<String> {
-        let mut next = steps::first(self.goal, self.accepts_warnings, &state.status.phase)?;
+        let mut next = steps::first(self.goal, &state.status.phase)?;
         let mut stop_began = Instant::now();
         loop {
             let step = match next {
@@ -138,26 +157,29 @@ impl Move {
             if matches!(step, Step::Stop { .. }) {
                 stop_began = Instant::now();
             }
-            let outcome =
-                take(&step, new, old).await.map(|seen| Seen { pause: stop_began.elapsed(), ..seen });
-            next = steps::next(self.goal, step, outcome)?;
+            let outcome = take(&step, self.checks, new, old)
+                .await
+                .map(|seen| Seen { pause: stop_began.elapsed(), ..seen });
+            next = steps::next(self.goal, self.checks, step, outcome)?;
         }
     }
 }
 
-async fn take(step: &Step, new: &impl NewMembers, old: &impl OldServers) -> Result<Seen> {
-    let mut seen = Seen::default();
+async fn take(step: &Step, checks: &Checks, new: &impl NewMembers, old: &impl OldServers) -> Result<Seen> {
+    let (mut seen, probe) = (Seen::default(), checks.probe());
+    let polls = Cell::new(if checks.accepts_warnings { steps::MEMBER_POLLS_MAX } else { 0 });
+    let is_current = |state: &FollowAnswer| steps::is_current(state, polls.replace(polls.get() + 1));
     match *step {
-        Step::Check { .. } => seen.state = new.ask_until(&FollowRequest::Probe, steps::is_current).await?,
+        Step::Check => seen.state = new.ask_until(&probe, is_current).await?,
         Step::Prepare | Step::Resume => old.prepare().await?,
         Step::Rehearse { .. } => {
-            seen.state = new.ask_until(&FollowRequest::Probe, steps::is_current).await?;
+            seen.state = new.ask_until(&probe, is_current).await?;
             seen.logs = old.tails(Zxid(seen.state.zxid)).await;
         }
         Step::Begin { .. } => seen.state = new.ask(&FollowRequest::Prepare).await?,
         Step::Stop { .. } => old.stop().await?,
         Step::ReadLogs { .. } => {
-            seen.state = new.ask_until(&FollowRequest::Probe, steps::has_stopped).await?;
+            seen.state = new.ask_until(&probe, steps::has_stopped).await?;
             seen.logs = old.tails(Zxid(seen.state.zxid)).await;
         }
         Step::Append { attempt, ref log } => {
@@ -166,7 +188,14 @@ async fn take(step: &Step, new: &impl NewMembers, old: &impl OldServers) -> Resu
             }
         }
         Step::Commit { attempt, zxid, epoch } => {
-            seen.state = new.ask(&FollowRequest::TakeOver { attempt, zxid, epoch }).await?
+            seen.state = new
+                .ask(&FollowRequest::TakeOver {
+                    attempt,
+                    zxid,
+                    epoch,
+                    switched_off: checks.switched_off.clone(),
+                })
+                .await?
         }
         Step::HandOver { .. } => seen.advice = old.hand_over().await?,
         Step::Abort { .. } => seen.state = new.ask(&FollowRequest::Abort).await?,

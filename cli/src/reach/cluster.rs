@@ -131,8 +131,8 @@ impl Cluster {
     }
 
     /// Runs a command in a pod, as `kubectl exec` does. Returns its standard output and its standard error.
-    pub async fn exec(&self, pod: &str, command: &[&str]) -> Result<(String, String)> {
-        let (pods, params) = (self.pods(), AttachParams::default());
+    pub async fn exec(&self, pod: &str, container: &str, command: &[&str]) -> Result<(String, String)> {
+        let (pods, params) = (self.pods(), AttachParams::default().container(container));
         let mut process =
             self.call(&format!("run a command in {pod}"), pods.exec(pod, command.to_vec(), &params)).await?;
         let (mut stdout, mut stderr) =
@@ -143,8 +143,21 @@ impl Cluster {
     }
 
     pub async fn delete<K: Kind>(&self, name: &str) -> Result<()> {
+        self.delete_with::<K>(name, Effect::Real).await
+    }
+
+    /// Deletes an object if it exists, and returns whether it did.
+    pub async fn delete_existing<K: Kind>(&self, name: &str, effect: Effect) -> Result<bool> {
+        match self.delete_with::<K>(name, effect).await {
+            Err(error) if Exit::of(&error) == Exit::NotFound => Ok(false),
+            deleted => deleted.map(|()| true),
+        }
+    }
+
+    async fn delete_with<K: Kind>(&self, name: &str, effect: Effect) -> Result<()> {
         let what = format!("delete {} {name}", K::kind(&()));
-        self.call(&what, self.api::<K>().delete(name, &DeleteParams::background())).await.map(drop)
+        let params = DeleteParams { dry_run: effect == Effect::DryRun, ..DeleteParams::background() };
+        self.call(&what, self.api::<K>().delete(name, &params)).await.map(drop)
     }
 
     /// Reads only the metadata of an object of version v1. A `…Class` or `Cluster…` belongs to no namespace.

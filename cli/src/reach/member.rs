@@ -125,7 +125,9 @@ impl Member {
     /// Connects to the client port.
     pub async fn dial(&self, tls: Option<&Tls>) -> Result<Box<dyn Stream>> {
         let address = match &self.route {
-            Route::Socket(_) => Box::pin(self.summary()).await?.client_address.unwrap_or_default(),
+            Route::Socket(_) => Box::pin(self.summary()).await?.client_address.ok_or_else(|| {
+                Exit::Unavailable.because("this zkd has not opened its port for clients: see zke status")
+            })?,
             Route::Pod(_) | Route::Host(_) => self.name.clone(),
         };
         let stream: Box<dyn Stream> = if let Route::Pod(cluster) = &self.route {

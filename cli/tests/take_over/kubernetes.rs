@@ -68,6 +68,20 @@ fn clients_keep_their_sessions_and_their_connection_strings() -> Result<()> {
     ensure!(scenario.python_pod("by-pod-name", &["-c", &by_pod_name], None)?.contains("writes"));
     ensure!(!scenario.run("get pods --output name")?.contains("-tail-"));
 
+    // kube-dns reads only these.
+    let addresses =
+        scenario.json(&format!("get endpoints {OLD}-headless"))?["subsets"][0]["addresses"].take();
+    let ip = scenario.json("get service shop-client")?["spec"]["clusterIP"].take();
+    ensure!(
+        addresses == json!([0, 1, 2].map(|n| json!({"hostname": format!("{OLD}-{n}"), "ip": ip}))),
+        "{addresses}"
+    );
+
+    // An upgrade of the old release makes both changes.
+    scenario.run(&format!(
+        "patch service {OLD}-headless --patch {}",
+        json!({"spec": {"selector": {"app": OLD}}})
+    ))?;
     scenario.run(&format!("scale statefulset {OLD} --replicas=1"))?;
     ensemble.wait_for_reason("Ready", "ZooKeeperReturned").map(drop)
 }

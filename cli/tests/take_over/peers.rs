@@ -1,24 +1,41 @@
-//! Other versions of ZooKeeper, and its TLS and login between servers.
+//! Other versions of ZooKeeper, and its settings for ports, TLS, logins and the role of the leader.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::Result;
 use tempfile::TempDir;
 use zke_e2e::pki::Pki;
 use zke_kit::java::QUORUM_PEER;
 use zke_kit::progress::Progress;
+use zke_kit::wait::wait_for;
 use zke_kit::zookeeper;
 
 use crate::take_over::load::mixed;
-use crate::take_over::scene::{Scene, java, take_over};
+use crate::take_over::scene::{LIMIT, Scene, java, take_over};
 
 const JAAS: &str = r#"
 QuorumServer { org.apache.zookeeper.server.auth.DigestLoginModule required user_peer="secret"; };
 QuorumLearner { org.apache.zookeeper.server.auth.DigestLoginModule required username="peer" password="secret"; };"#;
 
+/// Writes a certificate for loopback. Returns a function that gives its settings a prefix.
+fn key_stores(folder: &Path) -> Result<impl Fn(&str) -> String> {
+    Pki::for_server(folder, vec![[127, 0, 0, 1].into()])?;
+    let [keys, ca] = ["keys.pem", "ca.pem"].map(|name| folder.join(name).display().to_string());
+    fs::write(
+        &keys,
+        fs::read_to_string(folder.join("server.key"))? + &fs::read_to_string(folder.join("server.crt"))?,
+    )?;
+    fs::copy(folder.join("ca.crt"), &ca)?;
+    Ok(move |prefix: &str| format!("{prefix}.keyStore.location={keys}\n{prefix}.trustStore.location={ca}\n"))
+}
+
 fn complete(mut scene: Scene) -> Result<()> {
     scene.wait_for("phase", "Following")?;
-    mixed(scene.old[0].address, 2_000);
+    mixed(
+        wait_for("a server", LIMIT, || Ok(scene.old.iter().find(|it| it.mode().is_some())))?.address,
+        2_000,
+    );
     scene.compare(0, "equal after each of")?;
     scene.expect(&take_over(""), 0, "has taken over")
 }
@@ -46,20 +63,8 @@ fn versions_from_3_6_on_are_followed() -> Result<()> {
 fn each_missing_part_of_tls_and_the_login_is_named() -> Result<()> {
     let folder = TempDir::new()?;
     let file = |name| folder.path().join(name).display().to_string();
-    Pki::for_server(folder.path(), vec![[127, 0, 0, 1].into()])?;
-    fs::write(
-        file("keys.pem"),
-        fs::read_to_string(file("server.key"))? + &fs::read_to_string(file("server.crt"))?,
-    )?;
-    fs::copy(file("ca.crt"), file("ca.pem"))?;
+    let stores = key_stores(folder.path())?;
     fs::write(file("jaas"), JAAS)?;
-    let stores = |prefix| {
-        format!(
-            "{prefix}.keyStore.location={}\n{prefix}.trustStore.location={}\n",
-            file("keys.pem"),
-            file("ca.pem")
-        )
-    };
     let mut command = java("e2e/java")?.command(QUORUM_PEER);
     command.insert(1, format!("-Djava.security.auth.login.config={}", file("jaas")));
     let sasl = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"]
@@ -80,4 +85,42 @@ fn each_missing_part_of_tls_and_the_login_is_named() -> Result<()> {
     scene.wait_for("problem", "use those of the section QuorumLearner")?;
     fs::write(file("password"), "secret\r\n")?;
     complete(scene)
+}
+
+#[test]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only take-over"]
+fn a_leader_that_serves_no_clients_is_found_in_another_network() -> Result<()> {
+    let settings = "leaderServes=no\nmultiAddress.enabled=true\nmultiAddress.reachabilityCheckEnabled=false";
+    let mut scene = Scene::stopped(&java("e2e/java")?.command(QUORUM_PEER), settings)?;
+    let moved =
+        |line: &str| match line.strip_suffix(":participant").and_then(|line| line.split_once("=127.0.0.1")) {
+            Some((name, ports)) => format!("{name}=127.0.0.2{ports}|127.0.0.3{ports}\n"),
+            None => format!("{line}\n"),
+        };
+    for server in scene.old.iter_mut() {
+        server.edit(|text| text.lines().map(moved).collect())?;
+        server.launch()?;
+    }
+    scene.follow("")?;
+    complete(scene)
+}
+
+#[test]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only take-over"]
+fn servers_with_only_a_secure_client_port_are_followed() -> Result<()> {
+    let folder = TempDir::new()?;
+    let stores = key_stores(folder.path())?;
+    let netty = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory";
+    let mut scene = Scene::stopped(&java("e2e/java")?.command(QUORUM_PEER), &(stores("ssl") + netty))?;
+    for server in scene.old.iter_mut() {
+        server.edit(|text| text.replace("clientPort", "secureClientPort"))?;
+        server.launch()?;
+    }
+    scene.follow(&scene.with_quorum_ports())?;
+    scene.wait_for("phase", "Following")?;
+    scene.follow(&(scene.with_quorum_ports() + &stores("zke.follow.ssl")))?;
+    scene.wait_for("problem", "without its sslQuorum, remove zke.follow.ssl")?;
+    // With the certificate for its own clients, zkd can ask for the quorum port.
+    scene.follow(&(stores("ssl") + "client.portUnification=true"))?;
+    scene.compare(0, "no difference")
 }

@@ -70,8 +70,13 @@ impl Scene {
     }
 
     pub fn of(command: &[String], settings: &str) -> Result<Self> {
+        let mut scene = Self::stopped(command, settings)?;
+        scene.old.start_all().map(|_| scene)
+    }
+
+    pub fn stopped(command: &[String], settings: &str) -> Result<Self> {
         let folder = TempDir::new()?;
-        let mut old = Ensemble::configure(
+        let old = Ensemble::configure(
             command,
             3,
             &format!("{SETTINGS}\npreAllocSize=1024\n{settings}"),
@@ -83,7 +88,6 @@ impl Scene {
             })?;
             symlink(server.data(), folder.path().join(number.to_string()))?;
         }
-        old.start_all()?;
         let new = Ensemble::configure(&server::zkd(zkd()), 3, SETTINGS, folder.path())?;
         for (name, program) in
             [("zkd", zkd()), ("zke", ZKE.into()), ("ssh", Checkout::find()?.path("cli/tests/take_over/ssh"))]
@@ -104,6 +108,13 @@ impl Scene {
             server.configure(&format!("{SETTINGS}\n{members}\n{line}\n{settings}"))?;
         }
         self.new.iter_mut().try_for_each(|server| server.launch())
+    }
+
+    /// Returns the setting `zke.follow` with the quorum ports, for servers that do not answer `conf`.
+    pub fn with_quorum_ports(&self) -> String {
+        let ports = self.old.lines.iter().map(|line| line.split(':').nth(1).unwrap());
+        let servers = self.old.iter().zip(ports).map(|(server, port)| format!("{}:{port}", server.address));
+        format!("zke.follow={}\n", Vec::from_iter(servers).join(","))
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
@@ -200,7 +211,10 @@ impl Scene {
     }
 
     fn serve(&mut self, call: Call, server: usize) -> Result<()> {
-        ensure!(self.new.iter().all(|server| server.mode().is_none()), "zkd serves before {call:?}");
+        ensure!(
+            self.new.iter().all(|server| !server.say("srvr").contains("zkd")),
+            "zkd serves before {call:?}"
+        );
         match (call, self.old[server].is_running()?) {
             (Call::Stop, true) => self.old[server].terminate().map(drop),
             (Call::Start, false) => self.old[server].launch(),

@@ -1,6 +1,8 @@
 //! The JSON between `zke` and a member of an ensemble that follows Apache ZooKeeper.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
@@ -9,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub const HTTP_PATH: &str = "/zke-follow";
 /// Maximum size of a request: the largest transaction, in Base64.
 pub const REQUEST_BYTES_MAX: usize = 24 << 20;
+/// The start of each error of `zkd tail`. It shows that a command has reached the machine of its server.
+pub const TAIL_FAILURE: &str = "zkd tail cannot read the log";
 
 /// The progress of a move. In JSON, it is the name of the variant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,8 +49,12 @@ pub struct FollowStatus {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FollowRequest {
     Status,
-    /// Finds the old servers that still accept connections.
+    /// Finds the old servers that still accept connections. Outside an attempt, also asks the new members.
     Probe,
+    /// Like `Probe`, with a short time limit for these positions in [`FollowAnswer::servers`].
+    ProbeWith {
+        switched_off: Vec<usize>,
+    },
     Compare,
     Prepare,
     /// Adds transactions of a [`Tail`].
@@ -59,6 +67,8 @@ pub enum FollowRequest {
         attempt: u64,
         zxid: i64,
         epoch: u32,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        switched_off: Vec<usize>,
     },
     /// Succeeds only with a committed outcome: an abort, or an earlier take-over.
     Abort,
@@ -78,6 +88,25 @@ pub struct FollowAnswer {
     pub configuration: String,
     /// The result of a probe.
     pub running: Vec<String>,
+    /// The new members, after a probe.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<NewMember>,
+    /// The result of a probe after the take-over: the addresses of the old hosts, as this member resolves them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub addresses: BTreeMap<String, Vec<IpAddr>>,
+}
+
+/// A member of the following ensemble, as the asked member sees it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NewMember {
+    pub name: String,
+    /// Whether it answers, and would serve clients after a take-over.
+    pub is_ready: bool,
+    /// Whether the tree has filled its volume or its memory.
+    pub is_full: bool,
+    /// The limits for clients that differ from those of the asked member.
+    pub other_settings: Vec<String>,
 }
 
 /// The output of `zkd tail`: the end of one old server's log.

@@ -16,6 +16,8 @@ pub struct Followed {
     pub tls: Option<QuorumTls>,
     /// The user of DIGEST-MD5, and the file with its password.
     pub login: Option<(String, PathBuf)>,
+    /// Whether the settings, which are copied from ZooKeeper, have `localSessionsEnabled=true`.
+    pub has_local_sessions: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +63,9 @@ impl Followed {
                     "TLS needs both zke.follow.ssl.keyStore.location and zke.follow.ssl.trustStore.location",
                 )),
             };
-        Ok(Some(Self { servers, tls, login }))
+        let has_local_sessions =
+            settings.peek("localSessionsEnabled").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        Ok(Some(Self { servers, tls, login, has_local_sessions }))
     }
 }
 

@@ -227,6 +227,8 @@ fn finish(
     ensemble: Ensemble,
 ) -> Result<Config, ConfigError> {
     let Ports { clients, http_host } = ports;
+    // This reads a setting that the next call removes.
+    let follow = Followed::take(settings)?;
     let client_options = take_client_options(settings, &security, &ensemble)?;
     let Live { log_filter, max_client_cnxns, four_letter_words } = Live::take(settings, &client_options)?;
     Ok(Config {
@@ -260,7 +262,7 @@ fn finish(
         console: settings.take_as("zke.console", read_console)?.unwrap_or_default(),
         shown_file: settings.shown_file(),
         metrics_http: take_metrics_http(settings, http_host)?,
-        follow: Followed::take(settings)?,
+        follow,
         ensemble,
     })
 }

@@ -106,6 +106,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             snapshots: snapshots.clone(),
             space: space.clone(),
             log_room: log_room.clone(),
+            note: Default::default(),
         });
         let parts = Arc::new(Parts {
             serving,

@@ -128,6 +128,8 @@ mod tests {
     #[test]
     fn a_member_is_silent_only_if_it_answers_neither_the_leader_nor_the_console() {
         let answer = MemberReport {
+            is_ready: true,
+            note: String::new(),
             term: Term(1),
             last_zxid: Zxid(1),
             low_on_space: false,

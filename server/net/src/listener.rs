@@ -71,8 +71,8 @@ pub struct Admitted<S> {
 }
 
 impl<P: Policy> Listener<P> {
-    pub fn new(socket: TcpListener, policy: P) -> Self {
-        Self { socket: Socket::Open(socket), policy, postponed: None }
+    pub fn new(socket: impl Into<Socket>, policy: P) -> Self {
+        Self { socket: socket.into(), policy, postponed: None }
     }
 
     /// Replaces the socket. The old one is closed first, because the new one may have the same port.
@@ -119,9 +119,16 @@ impl<P: Policy> Listener<P> {
     }
 }
 
-enum Socket {
+/// A listening socket, or the future that opens it.
+pub enum Socket {
     Open(TcpListener),
     Opening(BoxFuture<'static, TcpListener>),
+}
+
+impl From<TcpListener> for Socket {
+    fn from(socket: TcpListener) -> Self {
+        Socket::Open(socket)
+    }
 }
 
 impl Socket {

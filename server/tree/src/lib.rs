@@ -59,7 +59,7 @@ pub use state::follow::proof::Proof;
 pub use state::follow::{CopyState, Follow, OUT_OF_TURN, TakeOver};
 pub use state::growth::{GROWTH_PER_BYTE_MAX, MEMORY_PER_GROWTH_BYTE_MAX};
 pub use state::read::{Children, Extent, Reads};
-pub use state::session::Session;
+pub use state::session::{EPHEMERALS_MAX, EPHEMERALS_MAX_BYTES, Session};
 pub use state::subtree::runs::RestoreProgress;
 pub use state::subtree::{NodeChange, RestoreResult, RestoreStop};
 pub use tree::Join;

@@ -36,6 +36,7 @@ use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
 pub(crate) use archives::CHUNK_BYTES;
 pub(crate) use front::Front;
 pub(crate) use reset::Reset;
+pub(crate) use socket::ADMIN_SOCKET;
 
 use crate::config::Listen;
 use crate::follow::report::{self, Paths};

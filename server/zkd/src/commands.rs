@@ -58,7 +58,7 @@ pub enum Command {
     Inspect(inspect::Inspect),
     /// Print the meaning of each line of a zoo.cfg. The exit code is 1 if no server can start with it
     Check { file: PathBuf },
-    /// Print the state of the running server with this configuration. The exit code is 1 if it does not accept writes
+    /// Print the state of the running server with this configuration. The exit code is 1 unless it accepts writes or follows ZooKeeper
     Status(config::Arguments),
     /// Wait until another server accepts writes. The exit code is 1 after the timeout
     Reach(reach::Reach),

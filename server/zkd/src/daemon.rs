@@ -6,6 +6,7 @@ pub(crate) mod history_note;
 pub(crate) mod insight;
 pub(crate) mod recent;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::{Duration, Instant};
@@ -38,6 +39,8 @@ pub struct Daemon {
     pub config: Config,
     /// The address for clients in plain text. It comes from `config` until `reconfig` changes it.
     pub(crate) client_address: watch::Sender<Option<Listen>>,
+    /// The ports for clients that are not open, each with its problem. A port that is left to ZooKeeper has none.
+    pub(crate) closed_ports: Mutex<BTreeMap<u16, Option<String>>>,
     /// The current live settings, which override those in `config`.
     live: Mutex<Live>,
     pub access: Arc<Access>,
@@ -74,6 +77,7 @@ impl Daemon {
         Arc::new(Self {
             clients,
             client_address: watch::Sender::new(config.clients.clone()),
+            closed_ports: Mutex::default(),
             live: Mutex::new(Live::at_start(&config)),
             config,
             access: Arc::new(access),
@@ -124,6 +128,11 @@ impl Daemon {
     ) -> Result<T, String> {
         let daemon = Arc::clone(self);
         self.render_queue.run(move || work(&daemon)).await.map_err(|busy| busy.to_string())
+    }
+
+    /// Returns why a port for clients cannot be opened.
+    pub(crate) fn port_problem(&self) -> Option<String> {
+        self.closed_ports.lock().values().flatten().next().cloned()
     }
 
     /// Whether this four-letter word is answered now.

@@ -3,27 +3,33 @@
 //! The leader joins ZooKeeper as an observer, and commits what it receives. All progress is in the replicated state, so any
 //! member can report it, and the next leader continues from it.
 //!
-//! `old_servers` reaches ZooKeeper, `inbox` receives from it, `relay` commits that, and `comparison` checks the result.
-//! `requests` serves `zke`.
+//! `old_servers` joins ZooKeeper, `inbox` receives from it, `relay` commits that, and `comparison` checks the result.
+//! `probes` asks its client ports, and `members` the new members. `report` has the warnings, with the findings of `traffic`
+//! and `local_sessions`. `requests` serves `zke`.
 
 mod comparison;
 mod inbox;
+mod local_sessions;
+pub(crate) mod members;
 mod old_servers;
+mod probes;
 mod relay;
 pub(crate) mod report;
 pub(crate) mod requests;
+mod traffic;
 
 use std::future::pending;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Error, Result, anyhow};
-use tokio::runtime::Builder;
+use anyhow::{Error, Result, anyhow};
+use tokio::runtime::{Builder, Handle};
 use zke_consensus::{AdminError, Serving};
 use zke_tree::TakeOver;
 
 use self::old_servers::OldServers;
+use self::probes::Probes;
 use self::relay::Relay;
 use crate::config::Ensemble;
 use crate::daemon::Daemon;
@@ -46,6 +52,7 @@ pub(crate) async fn run(daemon: &Arc<Daemon>) -> Error {
             return pending().await;
         }
     }
+    members::publish(daemon);
     if let Err(error) = start(Arc::clone(daemon)) {
         return error.context("cannot follow ZooKeeper");
     }
@@ -63,10 +70,11 @@ pub(crate) async fn run(daemon: &Arc<Daemon>) -> Error {
 /// Starts the thread. It has its own runtime, because it blocks while it waits for ZooKeeper.
 fn start(daemon: Arc<Daemon>) -> Result<()> {
     let runtime = Builder::new_current_thread().enable_time().build()?;
+    let front = Handle::current();
     thread::Builder::new().name("follow".to_owned()).spawn(move || {
         let (mut relay, mut pause) = (Relay::new(&daemon, &runtime), PAUSE);
         while !daemon.clients.stop.is_cancelled() {
-            pause = match lead(&daemon, &mut relay) {
+            pause = match lead(&daemon, &mut relay, &front) {
                 Ok(pause) => pause,
                 // The leadership or the state of the move has changed.
                 Err(error)
@@ -84,26 +92,33 @@ fn start(daemon: Arc<Daemon>) -> Result<()> {
 }
 
 /// Does the leader's work for as long as one connection lasts. Returns the pause before the next call.
-fn lead(daemon: &Daemon, relay: &mut Relay<'_>) -> Result<Duration> {
+fn lead(daemon: &Arc<Daemon>, relay: &mut Relay<'_>, front: &Handle) -> Result<Duration> {
     let Some(follow) = relay.begin()? else { return Ok(PAUSE) };
-    let followed = daemon.config.follow.as_ref();
     match follow.take_over {
         TakeOver::Appending => Ok(PAUSE),
         TakeOver::Done => {
-            let returned = followed
-                .map(|followed| OldServers::for_probes(followed).answering().join(", "))
-                .filter(|names| !names.is_empty());
-            let problem = returned.map(|names| {
-                format!("ZooKeeper runs again at {names}: stop it, because its clients get outdated data")
-            });
-            relay.report(problem.unwrap_or_default());
+            relay.report(problems_afterwards(daemon, front).join("; "));
             Ok(PAUSE_MAX)
         }
         TakeOver::NotBegun | TakeOver::Prepared | TakeOver::Aborted => {
-            let followed = followed.context(
-                "the leader does not know ZooKeeper's addresses: restart it with zke.follow or --follow",
-            )?;
-            relay.run(&OldServers::load(followed)?, &follow).map(|()| PAUSE)
+            relay.run(&OldServers::load(&daemon.config)?, &follow).map(|()| PAUSE)
         }
     }
+}
+
+/// Finds the old servers that run again after the take-over, and the members that have not got their ports.
+fn problems_afterwards(daemon: &Arc<Daemon>, front: &Handle) -> Vec<String> {
+    let mut problems = Vec::new();
+    if daemon.config.follow.is_none() {
+        return problems;
+    }
+    let names = Probes::of(&daemon.config).answering().join(", ");
+    if !names.is_empty() {
+        problems
+            .push(format!("ZooKeeper runs again at {names}: stop it, because its clients get outdated data"));
+    }
+    let daemon = Arc::clone(daemon);
+    let asking = front.spawn(async move { members::port_problems(&daemon).await });
+    problems.extend(front.block_on(asking).unwrap_or_default());
+    problems
 }

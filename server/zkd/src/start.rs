@@ -31,15 +31,14 @@ use crate::daemon::{Daemon, briefing, history_note};
 use crate::existing_data::neighbours::Neighbours;
 use crate::existing_data::recovery::finish_recovery;
 use crate::existing_data::{conversion, keeper_node, old_data};
+use crate::follow;
 use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
 use crate::monitoring::http::HttpPort;
 use crate::monitoring::metrics;
-use crate::ports::accept::PortProtocol;
-use crate::ports::{listener, peer_port, reconfig_ports};
+use crate::ports::{client_ports, listener, peer_port, reconfig_ports};
 use crate::process::shutdown::StopReason;
 use crate::process::workers::{self, Workers};
 use crate::process::{container, logging, shutdown};
-use crate::{follow, sockets};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -217,7 +216,7 @@ async fn serve(
     }
     let clients = &daemon.clients;
     prepare(clients);
-    let client_ports = client_ports(&daemon.config).await?;
+    let client_ports = client_ports::open(&daemon).await?;
     let proposer = member.clone();
     let workers = Workers::start(move || proposer.send_queued());
     let workers = Arc::new(workers.context("cannot start the threads that serve clients")?);
@@ -281,25 +280,6 @@ async fn serve(
 async fn bind_peer_port(members: &Membership) -> anyhow::Result<Option<TcpListener>> {
     let Some((address, retry)) = members.peer_address() else { return Ok(None) };
     peer_port::bind(&address, retry).await.map(Some)
-}
-
-/// Opens the ports for clients.
-async fn client_ports(config: &Config) -> anyhow::Result<Vec<(TcpListener, PortProtocol)>> {
-    let plain = match (config.security.requires_tls, config.security.unified) {
-        (true, _) => PortProtocol::Tls,
-        (false, true) => PortProtocol::Unified,
-        (false, false) => PortProtocol::Plain,
-    };
-    let wanted = [(&config.clients, plain), (&config.security.secure_clients, PortProtocol::Tls)];
-    let mut client_ports = Vec::new();
-    for (listen, protocol) in wanted {
-        let Some(listen) = listen else { continue };
-        let socket = sockets::bind(listen).await;
-        let socket = socket.with_context(|| format!("cannot listen for clients on {listen}"))?;
-        tracing::info!(address = %listen, entrance = ?protocol, "waiting for clients");
-        client_ports.push((socket, protocol));
-    }
-    Ok(client_ports)
 }
 
 /// Hands over leadership before the sockets close, while this member still takes part in Raft.

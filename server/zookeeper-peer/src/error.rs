@@ -14,6 +14,8 @@ pub enum PeerError {
     Io(io::Error),
     #[error("the server has sent an unexpected {0}")]
     Unexpected(&'static str),
+    #[error("the server has sent a packet of more than 16 MiB")]
+    TooLong,
     #[error("the copy of the tree is incomplete")]
     Snapshot(#[from] Damage),
     #[error("the servers use Kerberos between them, or have disabled DIGEST-MD5")]

@@ -68,7 +68,7 @@ pub fn long(from: &mut impl Read) -> Result<i64, PeerError> {
 pub fn buffer(from: &mut impl Read) -> Result<Bytes, PeerError> {
     let len = u64::try_from(int(from)?).unwrap_or(0);
     if len > DATA_BYTES_MAX {
-        return Err(PeerError::Unexpected("packet of more than 16 MiB"));
+        return Err(PeerError::TooLong);
     }
     let mut bytes = vec![0; len as usize];
     from.read_exact(&mut bytes)?;

@@ -24,6 +24,14 @@ pub fn data_loss(set: &Value) -> Option<&'static str> {
     )
 }
 
+/// Returns a warning if an abort could not start a majority, because the StatefulSet would wait for a lost pod.
+pub fn blocked_start(set: &Value, pods: &[String], live_pods: &[String]) -> Option<String> {
+    let lost = pods.iter().take(pods.len() / 2 + 1).find(|pod| !live_pods.contains(pod))?;
+    (set["spec"]["podManagementPolicy"] != "Parallel").then(|| {
+        format!("after an abort, ZooKeeper would have no quorum, because podManagementPolicy OrderedReady waits for {lost}")
+    })
+}
+
 /// Returns the controller that would undo a change of the object.
 pub fn controller(object: &Value) -> Option<String> {
     let metadata = &object["metadata"];
@@ -66,6 +74,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_lost_pod_blocks_only_the_ordered_start_of_later_ones() {
+        let pods = ["zk-0", "zk-1", "zk-2"].map(str::to_owned);
+        let blocks = |policy, live| {
+            blocked_start(&json!({"spec": {"podManagementPolicy": policy}}), &pods, live).is_some()
+        };
+        assert!(
+            blocks("OrderedReady", &pods[1..])
+                && !blocks("OrderedReady", &pods[..2])
+                && !blocks("Parallel", &pods[1..])
+        );
+    }
 
     #[test]
     fn a_stop_that_deletes_data_is_found() {

@@ -16,6 +16,7 @@ use zke_api::ENSEMBLE_LABEL;
 use zke_wire::Zxid;
 
 use super::hazards::{items, text};
+use super::old_pod::{OldPod, claims, server_container};
 use crate::exit::{Exit, sentence};
 use crate::operate::until;
 use crate::output;
@@ -26,8 +27,6 @@ const LABEL: &str = "zkensemble.dev/take-over";
 const MOUNTS: &str = "/old";
 /// The pods of an interrupted command release the volumes after this many timeouts of a step.
 const LIFETIME_STEPS: u64 = 8;
-/// The user of zkd's image.
-const DEFAULT_USER: u32 = 65_532;
 
 pub struct Readers<'a> {
     managed: &'a Managed,
@@ -45,11 +44,20 @@ impl<'a> Readers<'a> {
     pub async fn start(&self, set: &Value, pod: &str) -> Result<()> {
         let (cluster, name) = (&self.managed.cluster, self.name(pod));
         let old = match cluster.get::<Pod>(pod).await {
-            Err(error) if Exit::of(&error) == Exit::NotFound => set["spec"]["template"].clone(),
-            old => old?,
+            Err(error) if Exit::of(&error) == Exit::NotFound => None,
+            old => Some(old?),
         };
+        let mut label = String::new();
+        if let Some(old) = &old {
+            // Without a running container or without `cat`, only the label in the pod's spec is known.
+            let container = text(&server_container(set, &old["spec"])["name"]);
+            let read =
+                within(self.timeout, cluster.exec(pod, container, &["cat", "/proc/self/attr/current"])).await;
+            label = read.unwrap_or_default().0;
+        }
         let own = cluster.get::<StatefulSet>(&self.managed.name).await?;
-        let manifest = self.manifest(pod, set, &old["spec"], &own["spec"]["template"]["spec"])?;
+        let old = OldPod { name: pod, set, spec: old.as_ref().map(|old| &old["spec"]), label: &label };
+        let manifest = self.manifest(&old, &own["spec"]["template"]["spec"])?;
         let mut reader: DynamicObject = from_value(manifest)?;
         self.managed.inherited().add_to(&mut reader.metadata);
         cluster.create::<Pod>(&reader).await?;
@@ -62,12 +70,17 @@ impl<'a> Readers<'a> {
                 Continue(format!("starting pod {name}, which reads the log of {pod}"))
             })
         };
-        until(&ProgressBar::hidden(), self.timeout, runs).await
+        until(&ProgressBar::hidden(), self.timeout, runs).await.with_context(|| {
+            format!(
+                "cannot read the claims of {pod} (if its node is off and stays off, add --switched-off {pod})"
+            )
+        })
     }
 
     pub async fn tail(&self, pod: &str, after: Zxid) -> Result<String> {
         let (name, command) = (self.name(pod), ["zkd", "tail", "--after", &after.to_string(), MOUNTS]);
-        let (output, complaint) = within(self.timeout, self.managed.cluster.exec(&name, &command)).await?;
+        let (output, complaint) =
+            within(self.timeout, self.managed.cluster.exec(&name, "zkd", &command)).await?;
         ensure!(!output.is_empty(), "cannot read the data of {pod} on its claims: {}", complaint.trim());
         Ok(output)
     }
@@ -93,25 +106,20 @@ impl<'a> Readers<'a> {
         format!("{}-tail-{:04x}-{}", self.managed.name, self.run, pod.rsplit('-').next().unwrap_or(pod))
     }
 
-    /// Builds a pod with the place and the user of the `old` pod, and the image of an `own` one.
-    fn manifest(&self, pod: &str, set: &Value, old: &Value, own: &Value) -> Result<Value> {
+    /// Builds a pod with the place and the user of the old `pod`, and the image of an `own` one.
+    fn manifest(&self, pod: &OldPod<'_>, own: &Value) -> Result<Value> {
         let zkd = items(&own["containers"])
             .iter()
             .find(|container| container["name"] == "zkd")
             .context("the ensemble has no container zkd")?;
-        let claims = || items(&set["spec"]["volumeClaimTemplates"]).iter().map(name_of);
-        let volume =
-            |claim| json!({"name": claim, "persistentVolumeClaim": {"claimName": format!("{claim}-{pod}")}});
         let mount =
             |claim| json!({"name": claim, "mountPath": format!("{MOUNTS}/{claim}"), "readOnly": true});
-        let contexts = [&old["containers"][0]["securityContext"], &old["securityContext"]];
-        let id = |field| contexts.iter().find_map(|context| context[field].as_u64());
-        let user = id("runAsUser").unwrap_or(DEFAULT_USER.into());
+        let old = pod.spec();
         let ensemble = &self.managed.object;
         Ok(json!({
             "apiVersion": "v1", "kind": "Pod",
             "metadata": {
-                "name": self.name(pod),
+                "name": self.name(pod.name),
                 "labels": {LABEL: self.managed.name, ENSEMBLE_LABEL: self.managed.name, "sidecar.istio.io/inject": "false"},
                 "annotations": {"linkerd.io/inject": "disabled"},
                 "ownerReferences": [{"apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkEnsemble", "name": self.managed.name, "uid": ensemble["metadata"]["uid"]}],
@@ -120,20 +128,14 @@ impl<'a> Readers<'a> {
                 "nodeName": old["nodeName"], "nodeSelector": old["nodeSelector"], "tolerations": old["tolerations"],
                 "imagePullSecrets": own["imagePullSecrets"],
                 "restartPolicy": "Never", "terminationGracePeriodSeconds": 0, "automountServiceAccountToken": false,
-                "securityContext": {
-                    "runAsUser": user, "runAsGroup": id("runAsGroup"), "runAsNonRoot": user != 0,
-                    // With fsGroup, the kubelet would change the owners of the files.
-                    "supplementalGroups": Vec::from_iter(id("fsGroup")),
-                    "seLinuxOptions": old["securityContext"]["seLinuxOptions"],
-                    "seccompProfile": {"type": "RuntimeDefault"},
-                },
-                "volumes": Vec::from_iter(claims().map(volume)),
+                "securityContext": pod.security_context(),
+                "volumes": pod.volumes(),
                 "containers": [{
                     "name": "zkd", "image": zkd["image"], "imagePullPolicy": zkd["imagePullPolicy"],
                     "command": ["zkd", "sleep", (LIFETIME_STEPS * self.timeout.as_secs()).to_string()],
                     "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": zkd["resources"]["limits"]},
                     "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
-                    "volumeMounts": Vec::from_iter(claims().map(mount)),
+                    "volumeMounts": Vec::from_iter(claims(pod.set).map(mount)),
                 }],
             },
         }))

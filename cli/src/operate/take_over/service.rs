@@ -4,8 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use zke_api::NAME_LABEL;
 
-use super::hazards::{items, text};
-use crate::reach::cluster::name_of;
+use super::hazards::items;
 use crate::reach::{CLIENT_PORT, SECURE_CLIENT_PORT};
 
 /// The usual ports for TLS: ZooKeeper's, Bitnami's and Confluent's.
@@ -18,9 +17,7 @@ pub fn patch(service: &Value, set: &Value, followed_port: u16, ensemble: &str) -
         return Ok(json!({}));
     }
     let mut selector = spec["selector"].as_object().cloned().unwrap_or_default();
-    let selects = !selector.is_empty()
-        && selector.iter().all(|(key, value)| template["metadata"]["labels"][key] == *value);
-    ensure!(selects, "it does not select the pods of the StatefulSet");
+    expect_selects(service, set)?;
     selector.values_mut().for_each(|value| *value = Value::Null);
     selector.extend([
         ("app.kubernetes.io/name".to_owned(), json!("zkd")),
@@ -47,21 +44,14 @@ pub fn patch(service: &Value, set: &Value, followed_port: u16, ensemble: &str) -
     Ok(json!({"spec": {"selector": selector, "ports": ports}}))
 }
 
-/// Returns an EndpointSlice for the `headless` Service, in which the name of each old pod has the address of the Service
-/// `clients`. Many connection strings list these names, and Curator adopts them by itself.
-pub fn pod_names(headless: &Value, pods: &[String], clients: &Value) -> Value {
-    let (name, address) = (name_of(headless), text(&clients["spec"]["clusterIP"]));
-    json!({
-        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
-        "metadata": {
-            "name": format!("{name}-take-over"),
-            "labels": {"kubernetes.io/service-name": name, "endpointslice.kubernetes.io/managed-by": "zkensemble.dev"},
-            "ownerReferences": [{"apiVersion": "v1", "kind": "Service", "name": name, "uid": headless["metadata"]["uid"]}],
-        },
-        "addressType": if address.contains(':') { "IPv6" } else { "IPv4" },
-        "endpoints": Vec::from_iter(pods.iter().map(|pod| json!({"hostname": pod, "addresses": [address], "conditions": {"ready": true}}))),
-        "ports": [{"name": "client", "port": CLIENT_PORT}],
-    })
+/// Checks that the Service leads to the pods of the StatefulSet.
+pub fn expect_selects(service: &Value, set: &Value) -> Result<()> {
+    let (selector, labels) =
+        (service["spec"]["selector"].as_object(), &set["spec"]["template"]["metadata"]["labels"]);
+    let selects =
+        selector.is_some_and(|all| !all.is_empty() && all.iter().all(|(key, value)| labels[key] == *value));
+    ensure!(selects, "it does not select the pods of the StatefulSet");
+    Ok(())
 }
 
 #[cfg(test)]

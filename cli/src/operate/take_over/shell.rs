@@ -35,20 +35,26 @@ pub struct Shell<'a> {
     start: &'a str,
     tail: &'a str,
     servers: &'a [(String, u16)],
+    switched_off: &'a [usize],
     timeout: Duration,
 }
 
 impl<'a> Shell<'a> {
-    pub fn of(commands: &'a Commands, servers: &'a [(String, u16)], timeout: Duration) -> Result<Self> {
+    pub fn of(
+        commands: &'a Commands,
+        servers: &'a [(String, u16)],
+        switched_off: &'a [usize],
+        timeout: Duration,
+    ) -> Result<Self> {
         let Commands { stop: Some(stop), start: Some(start), tail: Some(tail) } = commands else {
             return Err(Exit::Usage.because("say how the old servers are controlled: with --statefulset, or with all of --stop, --start and --tail"));
         };
-        Ok(Self { stop, start, tail, servers, timeout })
+        Ok(Self { stop, start, tail, servers, switched_off, timeout })
     }
 
     /// Runs `script` for all servers at the same time. `run` starts it and waits for it.
     async fn each<T>(&self, script: &str, run: impl AsyncFn(&mut Command) -> Result<T>) -> Vec<Result<T>> {
-        let for_one = async |(number, (host, port)): (u32, &(String, u16))| {
+        let for_one = async |(number, (host, port)): (usize, &(String, u16))| {
             let mut command = Command::new("sh");
             command.args(["-c", script]).stdin(Stdio::null()).kill_on_drop(true);
             command.env("HOST", host).env("PORT", port.to_string()).env("NUMBER", number.to_string());
@@ -56,7 +62,13 @@ impl<'a> Shell<'a> {
                 .await
                 .with_context(|| format!("the command for {host}:{port} has failed"))
         };
-        join_all((1..).zip(self.servers).map(for_one)).await
+        join_all(
+            (1..)
+                .zip(self.servers)
+                .filter(|(number, _)| !self.switched_off.contains(&(number - 1)))
+                .map(for_one),
+        )
+        .await
     }
 
     async fn control(&self, script: &str) -> Result<()> {

@@ -9,12 +9,14 @@ use futures::future::{join_all, try_join_all};
 use indicatif::ProgressBar;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
-use serde_json::{Value, from_value, json};
+use serde_json::{Value, json};
+use zke_admin::follow::FollowRequest;
 use zke_wire::Zxid;
 
+use super::checks::Checks;
+use super::members::Members;
 use super::readers::Readers;
-use super::{OldServers, hazards, service};
+use super::{NewMembers as _, OldServers, hazards, host_names, service};
 use crate::exit::Exit;
 use crate::operate::until;
 use crate::reach::cluster::{Effect, Managed, name_of};
@@ -39,6 +41,10 @@ pub struct OldSet<'a> {
     managed: &'a Managed,
     set: Value,
     pods: Vec<String>,
+    /// The pods that are not switched off.
+    live_pods: Vec<String>,
+    checks: &'a Checks,
+    members: Members<'a>,
     client_port: u16,
     readers: Readers<'a>,
     timeout: Duration,
@@ -50,6 +56,7 @@ impl<'a> OldSet<'a> {
         target: &'a Target<'_>,
         asked: &'a SetOptions,
         servers: &[(String, u16)],
+        checks: &'a Checks,
         timeout: Duration,
     ) -> Result<Option<Self>> {
         let Some(name) = &asked.statefulset else { return Ok(None) };
@@ -64,11 +71,17 @@ impl<'a> OldSet<'a> {
             ))
         })?;
         let client_port = servers.first().map_or(CLIENT_PORT, |(_, port)| *port);
+        let is_off =
+            |pod: &str| checks.switched_off.iter().any(|at| servers[*at].0.split('.').next() == Some(pod));
+        let live_pods = pods.iter().filter(|pod| !is_off(pod)).cloned().collect();
         Ok(Some(Self {
             asked,
             managed,
             set,
             pods,
+            live_pods,
+            checks,
+            members: Members::of(target, timeout)?,
             client_port,
             readers: Readers::new(managed, timeout),
             timeout,
@@ -96,13 +109,24 @@ impl<'a> OldSet<'a> {
             .await
     }
 
+    /// Returns whether a pod still existed.
+    async fn delete_pods(&self, effect: Effect) -> Result<bool> {
+        let deleting =
+            self.live_pods.iter().map(|pod| self.managed.cluster.delete_existing::<Pod>(pod, effect));
+        Ok(try_join_all(deleting).await?.contains(&true))
+    }
+
     async fn point_services(&self, effect: Effect) -> Result<()> {
+        if self.asked.services.is_empty() {
+            return Ok(());
+        }
         let cluster = &self.managed.cluster;
+        let clients = cluster.get::<Service>(&format!("{}-client", self.managed.name)).await?;
+        let (address, mut headless) = (hazards::text(&clients["spec"]["clusterIP"]), Vec::new());
         for name in &self.asked.services {
             let old = cluster.get::<Service>(name).await?;
             self.expect_no_controller("Service", &old)?;
             if old["spec"]["clusterIP"] == "None" {
-                let clients = cluster.get::<Service>(&format!("{}-client", self.managed.name)).await?;
                 ensure!(
                     hazards::items(&clients["spec"]["ports"])
                         .iter()
@@ -111,14 +135,23 @@ impl<'a> OldSet<'a> {
                     name_of(&clients),
                     self.client_port
                 );
-                let mut names: EndpointSlice = from_value(service::pod_names(&old, &self.pods, &clients))?;
-                self.managed.inherited().add_to(&mut names.metadata);
-                cluster.apply::<EndpointSlice>(&json!(names), effect).await?;
+                // An earlier run has removed the selector.
+                if !old["spec"]["selector"].is_null() {
+                    service::expect_selects(&old, &self.set)
+                        .with_context(|| format!("cannot use Service {name}"))?;
+                }
+                host_names::point(self.managed, &old, &self.pods, address, effect).await?;
+                headless.push(name.clone());
                 continue;
             }
             let patch = service::patch(&old, &self.set, self.client_port, &self.managed.name);
             cluster
                 .patch::<Service>(name, patch.with_context(|| format!("cannot use Service {name}"))?, effect)
+                .await?;
+        }
+        if effect == Effect::Real && !headless.is_empty() {
+            self.members
+                .ask_until(&FollowRequest::Probe, |state| host_names::are_resolved(state, &headless, address))
                 .await?;
         }
         Ok(())
@@ -132,9 +165,11 @@ impl OldServers for OldSet<'_> {
                 .because(format!("cannot stop StatefulSet {}, because {why}", name_of(&self.set))));
         }
         self.expect_no_controller("StatefulSet", &self.set)?;
+        self.checks.warnings(hazards::blocked_start(&self.set, &self.pods, &self.live_pods))?;
         self.scale(0, Effect::DryRun).await?;
+        self.delete_pods(Effect::DryRun).await?;
         self.point_services(Effect::DryRun).await?;
-        try_join_all(self.pods.iter().map(|pod| self.readers.start(&self.set, pod))).await.map(drop)
+        try_join_all(self.live_pods.iter().map(|pod| self.readers.start(&self.set, pod))).await.map(drop)
     }
 
     async fn stop(&self) -> Result<()> {
@@ -149,13 +184,8 @@ impl OldServers for OldSet<'_> {
                 return Ok(Continue("waiting for the StatefulSet to accept 0 replicas".to_owned()));
             }
             // The controller may delete only one pod at a time, which would multiply the pause.
-            let mut left = Break(());
-            for deleted in join_all(self.pods.iter().map(|pod| cluster.delete::<Pod>(pod))).await {
-                if !deleted.as_ref().is_err_and(|error| Exit::of(error) == Exit::NotFound) {
-                    left = deleted.map(|()| Continue("waiting for the old pods to end".to_owned()))?;
-                }
-            }
-            Ok(left)
+            let are_left = self.delete_pods(Effect::Real).await?;
+            Ok(if are_left { Continue("waiting for the old pods to end".to_owned()) } else { Break(()) })
         };
         until(&ProgressBar::hidden(), self.timeout, are_gone).await
     }
@@ -165,7 +195,7 @@ impl OldServers for OldSet<'_> {
     }
 
     async fn tails(&self, after: Zxid) -> Vec<Result<String>> {
-        join_all(self.pods.iter().map(|pod| self.readers.tail(pod, after))).await
+        join_all(self.live_pods.iter().map(|pod| self.readers.tail(pod, after))).await
     }
 
     async fn hand_over(&self) -> Result<String> {

@@ -11,6 +11,7 @@ use anyhow::{Error, Result, bail};
 use zke_admin::follow::{FollowAnswer, Phase};
 use zke_wire::Zxid;
 
+use super::checks::{Checks, expect_reached};
 use super::compare;
 use super::tails::{Newest, Voters};
 use crate::exit::{Exit, sentence};
@@ -21,6 +22,8 @@ use crate::output::counted;
 const LAG_MS_MAX: u64 = 5_000;
 /// A log can look damaged for a moment while its server appends to it.
 const REHEARSALS_MAX: u32 = 3;
+/// These polls take about ten seconds. A new member gets its vote after five.
+pub const MEMBER_POLLS_MAX: u32 = 15;
 /// The size of the transactions in one request and log entry, in Base64.
 const APPEND_BYTES: usize = 512 << 10;
 
@@ -34,9 +37,7 @@ pub enum Goal {
 /// The steps, in their order. `failure` is the cause of an abort, or `None` if the user has requested it.
 pub enum Step {
     /// Waits until the copy is current.
-    Check {
-        accepts_warnings: bool,
-    },
+    Check,
     /// Checks that the old servers can be controlled.
     Prepare,
     /// Reads the logs of the running old servers. The first rehearsal has the number 1.
@@ -84,7 +85,7 @@ pub enum Step {
 #[derive(Default)]
 pub struct Seen {
     pub state: FollowAnswer,
-    /// The output of `zkd tail` for each old server.
+    /// The output of `zkd tail` for each old server that is not switched off.
     pub logs: Vec<Result<String>>,
     /// The advice of [`Step::HandOver`].
     pub advice: String,
@@ -112,7 +113,7 @@ impl Step {
     }
 }
 
-pub fn first(goal: Goal, accepts_warnings: bool, phase: &Phase) -> Next {
+pub fn first(goal: Goal, phase: &Phase) -> Next {
     let message = "zkd has taken over already".to_owned();
     Ok(Continue(match (goal, phase) {
         (Goal::Abort, _) => Step::Abort { failure: None },
@@ -128,34 +129,39 @@ pub fn first(goal: Goal, accepts_warnings: bool, phase: &Phase) -> Next {
             failure: Some("an earlier attempt has failed, and ZooKeeper was not reached since".to_owned()),
         },
         // In an unknown phase, the members still report their obstacle, and refuse each step that does not fit.
-        (_, Phase::Copying | Phase::Following | Phase::Disconnected | Phase::Unknown(_)) => {
-            Step::Check { accepts_warnings }
-        }
+        (_, Phase::Copying | Phase::Following | Phase::Disconnected | Phase::Unknown(_)) => Step::Check,
     }))
 }
 
 /// Returns what follows `step`. A step that has failed may still have had its effect.
-pub fn next(goal: Goal, step: Step, outcome: Result<Seen>) -> Next {
+pub fn next(goal: Goal, checks: &Checks, step: Step, outcome: Result<Seen>) -> Next {
     let Seen { state, logs, advice, pause } = match outcome {
         Ok(seen) => seen,
         Err(error) => return after_failure(step, error),
     };
-    let newest = || Voters::of(&state.configuration).newest(logs, state.zxid);
+    let voters = Voters::of(&state.configuration);
     Ok(Continue(match step {
-        Step::Check { accepts_warnings } => match check(&state, accepts_warnings) {
+        Step::Check => match checks.ensembles(&state) {
             Ok(()) => Step::Prepare,
             Err(error) => return after_failure(step, error),
         },
         Step::Prepare => Step::Rehearse { number: 1 },
-        Step::Rehearse { number } => match newest() {
-            Ok(_) => return Ok(after_rehearsal(goal, &state)),
-            Err(_) if number < REHEARSALS_MAX => Step::Rehearse { number: number + 1 },
-            Err(error) => return after_failure(step, error),
-        },
+        Step::Rehearse { number } => {
+            // The preparation can take minutes.
+            let checked = checks.ensembles(&state).and_then(|()| expect_reached(&logs));
+            let checked =
+                checked.and_then(|()| voters.expect_distinct(&logs, state.zxid, state.servers.len()));
+            let stopped = logs.len();
+            match checked.map(|()| voters.newest(logs, state.zxid)) {
+                Ok(Ok(_)) => return Ok(after_rehearsal(goal, &state, stopped)),
+                Ok(Err(_)) if number < REHEARSALS_MAX => Step::Rehearse { number: number + 1 },
+                Ok(Err(error)) | Err(error) => return after_failure(step, error),
+            }
+        }
         Step::Resume => Step::Begin { plan: None },
         Step::Begin { .. } => Step::Stop { attempt: state.attempt },
         Step::Stop { attempt } => Step::ReadLogs { attempt },
-        Step::ReadLogs { attempt } => match newest() {
+        Step::ReadLogs { attempt } => match voters.newest(logs, state.zxid) {
             Ok(log) => Step::Append { attempt, log },
             Err(error) => return after_failure(step, error),
         },
@@ -186,7 +192,7 @@ pub fn next(goal: Goal, step: Step, outcome: Result<Seen>) -> Next {
 fn after_failure(step: Step, error: Error) -> Next {
     let abort = |error| Ok(Continue(Step::Abort { failure: Some(sentence(&error)) }));
     let (failure, consequence) = match step {
-        Step::Check { .. } | Step::Prepare | Step::Rehearse { .. } => (None, "nothing was stopped"),
+        Step::Check | Step::Prepare | Step::Rehearse { .. } => (None, "nothing was stopped"),
         Step::Resume => return Err(error),
         Step::Stop { .. } => return abort(error.context("cannot stop the old servers")),
         Step::Begin { .. } | Step::ReadLogs { .. } | Step::Append { .. } | Step::Commit { .. } => {
@@ -211,26 +217,23 @@ fn after_failure(step: Step, error: Error) -> Next {
     })
 }
 
-fn check(state: &FollowAnswer, accepts_warnings: bool) -> Result<()> {
-    Voters::of(&state.configuration).expect_listed(state.servers.len())?;
-    if state.status.warnings.is_empty() || accepts_warnings {
-        return Ok(());
-    }
-    let warnings = state.status.warnings.join("; ");
-    Err(Exit::Conflict.because(format!("{warnings}. Correct this, or add --accept-warnings")))
-}
-
-fn after_rehearsal(goal: Goal, state: &FollowAnswer) -> ControlFlow<String, Step> {
-    let servers = counted(state.servers.len(), "old server");
-    let plan =
-        format!("{servers} will be stopped, and their logs are readable. Proof: {}", state.status.proof);
+fn after_rehearsal(goal: Goal, state: &FollowAnswer, stopped: usize) -> ControlFlow<String, Step> {
+    let servers = counted(stopped, "old server");
+    let plan = format!(
+        "{servers} will be stopped, and enough of their logs are readable. Proof: {}",
+        state.status.proof
+    );
     match goal {
         Goal::TakeOver => Continue(Step::Begin { plan: Some(plan) }),
         _ => Break(format!("{plan}. A take-over is possible; nothing was stopped")),
     }
 }
 
-pub fn is_current(state: &FollowAnswer) -> PollResult<()> {
+/// Waits until the copy is current, and briefly for new members that have just started. `polls` counts the earlier answers.
+pub fn is_current(state: &FollowAnswer, polls: u32) -> PollResult<()> {
+    if let Some(member) = state.members.iter().find(|member| !member.is_ready && polls < MEMBER_POLLS_MAX) {
+        return Ok(Continue(format!("waiting for the new member {}", member.name)));
+    }
     match (&state.obstacle, &state.status) {
         (_, status) if status.first_difference.is_some() => {
             Err(Exit::Conflict.because(compare::advice(status)))

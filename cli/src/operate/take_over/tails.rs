@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use zke_admin::follow::Tail;
 use zke_wire::Zxid;
 
@@ -48,6 +48,19 @@ impl Voters {
             "ZooKeeper has {all} servers, but zkd follows only {listed}: list each in spec.bootstrap.follow.servers or with zkd --follow"
         );
         Ok(())
+    }
+
+    /// Checks that no server is missing because the commands for two `listed` ones reach the same.
+    pub fn expect_distinct(&self, outputs: &[Result<String>], after: i64, listed: usize) -> Result<()> {
+        let (mut seen, read) =
+            (BTreeSet::new(), outputs.iter().flatten().filter_map(|output| parse(output, after).ok()));
+        let twice: Vec<_> = read.map(|tail| tail.server).filter(|server| !seen.insert(*server)).collect();
+        match twice.first().filter(|_| listed < self.servers + twice.len()) {
+            Some(server) => bail!(
+                "server {server} was read twice, so another one may not be stopped: check the list of servers, and the commands"
+            ),
+            None => Ok(()),
+        }
     }
 
     /// Chooses among the outputs of `zkd tail` for the zxid `after`.
@@ -134,5 +147,10 @@ mod tests {
             assert!(error.contains(words), "{error}");
         }
         assert_eq!([3, 4].map(|listed| Voters::of(SERVERS).expect_listed(listed).is_ok()), [false, true]);
+        let twice = [tail(1, 1, 8), tail(2, 1, 8), tail(2, 1, 8)];
+        assert_eq!(
+            [4, 5].map(|listed| Voters::of(SERVERS).expect_distinct(&twice, 5, listed).is_ok()),
+            [false, true]
+        );
     }
 }

@@ -51,6 +51,8 @@ pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) space: Arc<Space>,
     pub(crate) log_room: Arc<LogRoom>,
+    /// See [`MemberHandle::set_note`](crate::MemberHandle::set_note).
+    pub(crate) note: parking_lot::Mutex<String>,
 }
 
 impl<R: AsyncRuntime> Acceptor<R> {

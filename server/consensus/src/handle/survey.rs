@@ -1,6 +1,7 @@
 //! A survey of all members, so that each of them can show who leads and who lags.
 //!
-//! It needs no leader and no quorum. The answers are for people: no decision depends on them.
+//! It needs no leader and no quorum. The answers are for administrators and their tools: no decision of a member depends
+//! on them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::handle::MemberHandle;
 use crate::handle::acceptor::Acceptor;
 use crate::transport::peer::{StreamKind, Transport};
 use crate::types::PeerNode;
-use crate::types::codec::{Decoded, Decoder};
+use crate::types::codec::{Decoded, Decoder, put_blob};
 
 /// Time limit for the answer of a member. Even if a member is unreachable, a page loads in less than a second.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(600);
@@ -31,6 +32,10 @@ pub struct MemberReport {
     pub low_on_space: bool,
     /// The progress of all members, including this one. Empty unless this member leads.
     pub replication: BTreeMap<MemberId, Replication>,
+    /// See [`Serving::is_ready`](crate::Serving::is_ready). True for a release that does not report it.
+    pub is_ready: bool,
+    /// The text of [`MemberHandle::set_note`].
+    pub note: String,
 }
 
 /// The progress of one member, as the leader sees it.
@@ -55,6 +60,8 @@ impl MemberReport {
             out.put_u64(replication.lag_entries);
             out.put_u8(replication.is_heard.into());
         }
+        out.put_u8(self.is_ready.into());
+        put_blob(&mut out, self.note.as_bytes());
         out.freeze()
     }
 
@@ -66,7 +73,10 @@ impl MemberReport {
         let replication = (0..from.count(MEMBER_BYTES)?).map(|_| {
             Ok((MemberId(from.u64()?), Replication { lag_entries: from.u64()?, is_heard: from.bool()? }))
         });
-        Ok(MemberReport { term, last_zxid, low_on_space, replication: replication.collect::<Decoded<_>>()? })
+        let replication = replication.collect::<Decoded<_>>()?;
+        let (is_ready, note) =
+            if from.is_at_end() { (true, String::new()) } else { (from.bool()?, from.string()?) };
+        Ok(MemberReport { term, last_zxid, low_on_space, replication, is_ready, note })
     }
 }
 
@@ -80,9 +90,12 @@ impl<R: AsyncRuntime> Acceptor<R> {
             let lag_entries = if sync.keeps_up(id) { 0 } else { committed.saturating_sub(matched) };
             (MemberId(id), Replication { lag_entries, is_heard: heard.contains(&id) })
         });
+        let note = self.note.lock().clone();
         MemberReport {
             term: Term(metrics.current_term),
             replication: replication.collect(),
+            is_ready: self.serving.latest().get().is_ready(),
+            note,
             low_on_space: self.space.is_low(),
             last_zxid: self.core.replica.summary().last_zxid,
         }
@@ -96,6 +109,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             Some((id, R::timeout(ANSWER_DEADLINE, self.report_of(id, node)).await.ok()??))
         });
         join_all(answers).await.into_iter().flatten().collect()
+    }
+
+    /// Sets a short text that is part of each answer of this member. Only the daemon interprets it.
+    pub fn set_note(&self, note: String) {
+        *self.parts.acceptor.note.lock() = note;
     }
 
     async fn report_of(&self, id: MemberId, node: PeerNode) -> Option<MemberReport> {

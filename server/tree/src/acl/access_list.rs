@@ -113,7 +113,7 @@ impl AccessList {
     }
 
     /// Converts a list that a server has stored, without the checks for a client's list. The error is an unknown scheme.
-    pub(crate) fn of_stored(acl: &[Acl]) -> Result<Self, String> {
+    pub fn of_stored(acl: &[Acl]) -> Result<Self, String> {
         let entry = |Acl { perms, id }: &Acl| {
             Ok(Entry {
                 perms: *perms,

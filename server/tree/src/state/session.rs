@@ -33,11 +33,11 @@ pub(crate) const SESSION_BYTES: u64 = 40;
 
 /// Maximum number of ephemeral nodes of one session. All are deleted at one zxid when it ends,
 /// which blocks all clients for about 50 ms with this many.
-const EPHEMERALS_MAX: usize = 20_000;
+pub const EPHEMERALS_MAX: usize = 20_000;
 /// Maximum total length of the paths of one session's ephemeral nodes. The time to delete a node grows with the depth
 /// of its path. ZooKeeper writes the paths into one message, which `jute.maxbuffer` limits to 1 MiB, and its ensembles
 /// fail above that.
-const EPHEMERALS_MAX_BYTES: usize = 2 << 20;
+pub const EPHEMERALS_MAX_BYTES: usize = 2 << 20;
 
 impl Session {
     pub(crate) fn new(id: SessionId, password: [u8; 16], timeout_ms: i32) -> Self {

@@ -7,7 +7,7 @@ use tokio::net::UnixListener;
 use zke_net::local_socket;
 
 /// The socket of the admin API without an operator. Write permission on the file grants access.
-const ADMIN_SOCKET: &str = "admin.sock";
+pub(crate) const ADMIN_SOCKET: &str = "admin.sock";
 
 /// Opens the socket of the admin API in a data directory. Deletes the socket of a killed process first: the lock of the
 /// directory ensures that no other process uses it.

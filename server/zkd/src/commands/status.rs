@@ -3,12 +3,19 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use tokio::runtime::Builder;
+use tokio::time::timeout;
 use zke_admin::insight::{InsightQuery, Summary};
+use zke_admin::v1::InspectRequest;
+use zke_admin::v1::admin_client::AdminClient;
+use zke_net::local_socket;
 
+use crate::admin::ADMIN_SOCKET;
 use crate::config::Arguments;
 use crate::existing_data::neighbours::SRVR_BYTES_MAX;
 use crate::sockets;
@@ -34,14 +41,47 @@ pub(super) fn print(answer: Result<String>) -> ExitCode {
     }
 }
 
-/// Returns the answer of a server that accepts writes.
+/// Returns the answer of a server that accepts writes, or follows ZooKeeper.
 fn ask(arguments: &Arguments) -> Result<String> {
     let config = crate::config::load(arguments)?.config;
     let port = config.clients.filter(|_| !config.security.requires_tls);
-    let port = port.context("this server accepts only TLS: use /readyz on its HTTP port instead")?;
-    let host = port.host.as_ref().filter(|host| !host.is_unspecified());
-    let address = (host.map_or("127.0.0.1", |host| host.as_str()), port.port);
+    let address = port.as_ref().map(|port| {
+        let host = port.host.as_ref().filter(|host| !host.is_unspecified());
+        (host.map_or("127.0.0.1", |host| host.as_str()), port.port)
+    });
+    if config.follow.is_some() {
+        // The port may be ZooKeeper's, whose answer to `srvr` says nothing about this server.
+        let socket = config.data_dir.join(ADMIN_SOCKET);
+        let summary = inspect(&socket).or_else(|error| address.and_then(summary).ok_or(error));
+        let summary = summary.with_context(|| {
+            format!("cannot reach the server at {}: check that it runs, and as your user", socket.display())
+        })?;
+        if let Some(follow) = summary.follow.filter(|_| summary.following) {
+            return Ok(format!(
+                "This server follows ZooKeeper, and accepts clients after zke take-over\nMove: {}\n",
+                follow.phase
+            ));
+        }
+        ensure!(
+            summary.serving && summary.client_address.is_some(),
+            "the server does not accept writes: {}",
+            summary.problem.as_deref().unwrap_or("its log says why")
+        );
+    }
+    let (address, port) = address
+        .zip(port.as_ref())
+        .context("this server accepts only TLS: use /readyz on its HTTP port instead")?;
     ask_at(address, &port.to_string())
+}
+
+/// Asks a server for its state through its admin socket.
+fn inspect(socket: &Path) -> Result<Summary> {
+    let asking = async {
+        let request = InspectRequest { question: InsightQuery::Summary.word().to_owned() };
+        let answer = AdminClient::new(local_socket::connect(socket).await?).inspect(request).await?;
+        Ok(serde_json::from_str(&answer.into_inner().answer)?)
+    };
+    Builder::new_current_thread().enable_all().build()?.block_on(async { timeout(LIMIT, asking).await? })
 }
 
 pub(super) fn connect(address: impl ToSocketAddrs) -> Result<TcpStream> {
@@ -56,14 +96,14 @@ pub(super) fn ask_at(address: impl ToSocketAddrs, port: &str) -> Result<String> 
     ensure!(
         mode.is_some_and(|mode| mode != "read-only"),
         "the server at {port} does not accept writes: {}",
-        problem(&address).as_deref().unwrap_or("its log says why")
+        summary(&address).and_then(|summary| summary.problem).as_deref().unwrap_or("its log says why")
     );
     Ok(answer)
 }
 
-/// Asks a server why it does not serve. `None` if it does not say, like Apache ZooKeeper.
-fn problem(address: impl ToSocketAddrs) -> Option<String> {
-    serde_json::from_str::<Summary>(&say(address, InsightQuery::Summary.word()).ok()?).ok()?.problem
+/// Asks a server for its state. `None` if it does not say, like Apache ZooKeeper.
+fn summary(address: impl ToSocketAddrs) -> Option<Summary> {
+    serde_json::from_str(&say(address, InsightQuery::Summary.word()).ok()?).ok()
 }
 
 fn say(address: impl ToSocketAddrs, word: &str) -> Result<String> {

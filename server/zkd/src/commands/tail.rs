@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use zke_admin::follow;
 use zke_wire::Zxid;
@@ -22,6 +22,10 @@ pub struct Tail {
 
 impl Tail {
     pub fn run(&self) -> Result<String> {
+        self.read().context(follow::TAIL_FAILURE)
+    }
+
+    fn read(&self) -> Result<String> {
         let (server, directory) = Directory::search(&self.paths)?;
         let (end, after) = (directory.position()?, self.after.0);
         let transactions = directory

@@ -25,6 +25,8 @@ pub(crate) struct Neighbours {
     servers: Vec<Server>,
     /// This server's port for clients. A server whose line names none usually has the same.
     client_port: Option<u16>,
+    /// Whether this server follows ZooKeeper, which may run on the same machines.
+    follows: bool,
 }
 
 impl Neighbours {
@@ -33,7 +35,11 @@ impl Neighbours {
             Ensemble::ZooCfg { servers, .. } => servers.clone(),
             Ensemble::Standalone | Ensemble::Managed(_) => Vec::new(),
         };
-        Neighbours { servers, client_port: config.clients.as_ref().map(|listen| listen.port) }
+        Neighbours {
+            servers,
+            client_port: config.clients.as_ref().map(|listen| listen.port),
+            follows: config.follow.is_some(),
+        }
     }
 
     /// Returns what runs at the address of a server, or `None` if it is absent.
@@ -49,8 +55,8 @@ impl Neighbours {
             stays_open(host, server.peer.port),
         );
         match (elects, mode, listens) {
-            (true, ..) => Some(Occupant::ZooKeeper),
-            (_, Some(_), _) => Some(Occupant::Serving),
+            (true, ..) if !self.follows => Some(Occupant::ZooKeeper),
+            (_, Some(answer), _) if !self.follows || answer.contains("zkd") => Some(Occupant::Serving),
             _ => listens.then_some(Occupant::Silent),
         }
     }

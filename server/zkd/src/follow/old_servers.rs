@@ -1,44 +1,43 @@
-//! Reaches the servers of the followed ZooKeeper: finds and joins its leader, and finds out which servers run.
+//! Finds and joins the leader of the followed ZooKeeper.
+//!
+//! Only the leader listens on its quorum port. So it is also found if its client port does not name its role.
 
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::sync::Arc;
-use std::thread;
+use std::io;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use zke_front::auth::secret::Secret;
 use zke_net::digest_md5::respond_to;
-use zke_wire::{Address, Zxid};
+use zke_wire::{Address, Server, Zxid};
 use zke_zookeeper_peer::{Observer, PeerError, Start, sasl};
 
-use crate::config::{Followed, OldServer};
-use crate::existing_data::neighbours::SRVR_BYTES_MAX;
+use super::probes::{ANSWER_LIMIT, Encryption, Probes, Stream, UNANSWERED, connect, encrypt, pair, value};
+use crate::config::{Config, OldServer};
 use crate::files::text_file::{self, NotUtf8};
 use crate::tls::member;
 
 const QUORUM_PORT: u16 = 2888;
-/// Time limit for a connection, and for the answer to a four-letter word.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const NOT_SERVING: &str = "not serving";
+/// The number of addresses from `conf` that are tried: seven servers in two networks, and some more.
+const REPORTED_MAX: usize = 16;
 /// The longest silence of a leader, which sends two heartbeats per tick. ZooKeeper's usual `syncLimit` is as long.
 const SILENCE_LIMIT: Duration = Duration::from_secs(10);
 const OFFLINE: &str = "stop ZooKeeper, and use zkd import or spec.bootstrap.import instead";
 
-pub(super) trait Stream: Read + Write + Send {}
-impl<S: Read + Write + Send> Stream for S {}
-
 pub(super) type Connection = Observer<Box<dyn Stream>>;
 
 pub(super) struct OldServers<'a> {
-    servers: &'a [OldServer],
-    tls: Option<Arc<ClientConfig>>,
+    probes: Probes,
+    tls: Encryption,
     login: Option<(&'a str, Secret)>,
 }
 
 impl<'a> OldServers<'a> {
     /// Reads the certificates and the password.
-    pub fn load(followed: &'a Followed) -> Result<Self> {
+    pub fn load(config: &'a Config) -> Result<Self> {
+        let followed = config.follow.as_ref().context(
+            "the leader does not know ZooKeeper's addresses: restart it with zke.follow or --follow",
+        )?;
         let mut login = None;
         if let Some((user, file)) = &followed.login {
             let text = text_file::read(file, NotUtf8::Latin1)
@@ -46,75 +45,86 @@ impl<'a> OldServers<'a> {
             login = Some((user.as_str(), Secret::new(text_file::lines(&text).next().unwrap_or_default())));
         }
         Ok(Self {
-            servers: &followed.servers,
+            probes: Probes::of(config),
             tls: followed.tls.as_ref().map(member::to_zookeeper).transpose()?,
             login,
         })
     }
 
-    /// Like [`load`](Self::load), but works without the files, which may be deleted with the old servers.
-    pub fn for_probes(followed: &'a Followed) -> Self {
-        Self::load(followed).unwrap_or(Self { servers: &followed.servers, tls: None, login: None })
-    }
-
     /// Joins the leader. See [`Observer::join`].
     pub fn join(&self, last: Option<Zxid>) -> Result<(Connection, Start)> {
-        let leader = self.leader()?;
-        let stream = self.open(&leader, SILENCE_LIMIT).with_context(|| {
-            format!("cannot connect to ZooKeeper's leader at {leader} (for another port, write HOST:CLIENT_PORT:QUORUM_PORT)")
-        })?;
-        let joined = self.log_in(stream).and_then(|stream| Observer::join(stream, rand::random(), last));
-        joined.map_err(|error| {
-            self.explain(&leader, error).context(format!("cannot join ZooKeeper's leader at {leader}"))
-        })
-    }
-
-    /// Returns the servers that accept connections. This includes a server that hangs.
-    pub fn running(&self) -> Vec<String> {
-        self.each(|server| {
-            connect(pair(&server.clients), ANSWER_LIMIT).is_ok().then(|| server.clients.to_string())
-        })
-        .into_iter()
-        .flatten()
-        .collect()
-    }
-
-    /// Returns the addresses at which another program than zkd answers.
-    pub fn answering(&self) -> Vec<String> {
-        let is_old = |OldServer { clients, .. }: &OldServer| {
-            // An old name may lead to both ensembles.
-            let addresses = pair(clients).to_socket_addrs().into_iter().flatten();
-            addresses
-                .filter_map(|address| self.ask_at(clients, address, "srvr").ok())
-                .any(|answer| !answer.contains("zkd"))
-        };
-        self.each(|server| is_old(server).then(|| server.clients.to_string())).into_iter().flatten().collect()
-    }
-
-    /// Returns the address at which the leader accepts other servers.
-    fn leader(&self) -> Result<Address> {
-        let mut states = Vec::new();
-        for (server, answer) in self.servers.iter().zip(self.each(|server| self.ask(server, "srvr"))) {
-            let Address { host, .. } = server.clients.clone();
-            let state = match &answer {
-                Ok(answer) => {
-                    mode(answer).with_context(|| format!("cannot follow {}", server.clients))?.to_owned()
+        let (addresses, states) = self.leader_addresses()?;
+        let (mut closed, mut refusal) = (Vec::new(), None);
+        for leader in addresses {
+            match self.open(&leader, SILENCE_LIMIT) {
+                Ok(stream) => {
+                    match self.log_in(stream).and_then(|stream| Observer::join(stream, rand::random(), last))
+                    {
+                        Ok(joined) => return Ok(joined),
+                        Err(error) => refusal = refusal.or(Some((leader, error))),
+                    }
                 }
-                Err(error) => error.to_string(),
-            };
-            if state == "leader" {
-                let reported = || value(&self.ask(server, "conf").ok()?, "quorumPort=")?.parse().ok();
-                return Ok(Address {
-                    host,
-                    port: server.quorum_port.or_else(reported).unwrap_or(QUORUM_PORT),
-                });
+                Err(error) => closed.push(format!("{leader}: {error}")),
             }
-            states.push(format!("{}: {state}", server.clients));
+        }
+        if let Some((leader, error)) = refusal {
+            return Err(self
+                .explain(&leader, error)
+                .context(format!("cannot join ZooKeeper's leader at {leader}")));
         }
         bail!(
-            "cannot find ZooKeeper's leader ({}): check that all its servers are listed and reachable",
-            states.join("; ")
+            "cannot connect to ZooKeeper's leader ({}). Its servers report: {states}. If their server.N lines have another port, \
+             write HOST:CLIENT_PORT:QUORUM_PORT. If they have other hosts, list those, or give ZooKeeper quorumListenOnAllIPs=true \
+             or conf in 4lw.commands.whitelist",
+            closed.join("; ")
         )
+    }
+
+    /// Returns the addresses at which the leader may accept other servers, and a text with the state of each server.
+    fn leader_addresses(&self) -> Result<(Vec<Address>, String)> {
+        let answers = self.probes.each(|server| self.probes.ask(server, "srvr"));
+        let (mut modes, mut states) = (Vec::new(), Vec::new());
+        for (server, answer) in self.probes.servers.iter().zip(&answers) {
+            let name = &server.clients;
+            match answer {
+                Ok(answer) => {
+                    let mode = mode(answer).with_context(|| format!("cannot follow {name}"))?;
+                    let hint = if mode == NOT_SERVING {
+                        ", as without a quorum or with leaderServes=no"
+                    } else {
+                        ""
+                    };
+                    modes.push((server, Some(mode)));
+                    states.push(format!("{name}: {mode}{hint}"));
+                }
+                Err(error) => {
+                    modes.extend((error.kind() == UNANSWERED).then_some((server, None)));
+                    states.push(format!("{name}: {error}"));
+                }
+            }
+        }
+        let with = |wanted: &[Option<&str>]| {
+            Vec::from_iter(modes.iter().filter(|(_, mode)| wanted.contains(mode)).map(|(server, _)| *server))
+        };
+        let (leaders, learners) = (with(&[Some("leader")]), with(&[Some("follower"), Some("observer")]));
+        let conf = leaders
+            .iter()
+            .chain(&learners)
+            .next()
+            .and_then(|server| self.probes.ask(&server.clients, "conf").ok());
+        let candidates = match (leaders.is_empty(), learners.is_empty()) {
+            (false, _) => leaders,
+            // A learner serves only under an established leader.
+            (true, false) => with(&[None, Some(NOT_SERVING)]),
+            (true, true) => with(&[None]),
+        };
+        let states = states.join("; ");
+        ensure!(
+            !candidates.is_empty(),
+            "cannot find ZooKeeper's leader ({states}): check that all its servers are listed with their clientPort or \
+             secureClientPort, and that their clientPortAddress is reachable"
+        );
+        Ok((quorum_addresses(&candidates, &conf.unwrap_or_default()), states))
     }
 
     fn log_in(&self, mut stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, PeerError> {
@@ -134,7 +144,7 @@ impl<'a> OldServers<'a> {
         let needs_probe = matches!(error, PeerError::Closed) && self.login.is_none();
         match (error, needs_probe.then(probe)) {
             (error @ PeerError::Kerberos, _) | (_, Some(Err(error @ PeerError::Kerberos))) => {
-                anyhow!("{error}: {OFFLINE}")
+                anyhow!("{error} (quorum.auth.enableSasl): {OFFLINE}")
             }
             (error @ PeerError::Denied, _) => {
                 anyhow!("{error}: use those of the section QuorumLearner in its JAAS file")
@@ -142,49 +152,66 @@ impl<'a> OldServers<'a> {
             (_, Some(Ok(_))) => anyhow!(
                 "it requires a login: set the user and the password of the section QuorumLearner in its JAAS file"
             ),
+            (PeerError::Io(error), _)
+                if matches!(
+                    error.get_ref().and_then(|it| it.downcast_ref()),
+                    Some(rustls::Error::InvalidCertificate(_))
+                ) =>
+            {
+                anyhow!(
+                    "{error}: for following, check zke.follow.ssl.trustStore.location and zke.follow.ssl.hostnameVerification"
+                )
+            }
+            (error, _) if self.tls.is_some() => anyhow!(
+                "{error}: without its sslQuorum, remove zke.follow.ssl or follow.tls. Otherwise check its ssl.quorum.trustStore, \
+                 ssl.quorum.hostnameVerification, ssl.quorum.crl and ssl.quorum.ocsp, that ssl.quorum.protocol, ssl.quorum.enabledProtocols \
+                 and ssl.quorum.ciphersuites allow TLS 1.3 or ECDHE with GCM, and that a login is set only with quorum.auth.enableSasl"
+            ),
             (error, _) => anyhow!(
                 "{error}: check that TLS and the login are set exactly if it has sslQuorum and quorum.auth.enableSasl, and see its log"
             ),
         }
     }
 
-    fn ask(&self, OldServer { clients, .. }: &OldServer, word: &str) -> io::Result<String> {
-        self.ask_at(clients, pair(clients), word)
+    fn open(&self, address: &Address, limit: Duration) -> io::Result<Box<dyn Stream>> {
+        encrypt(connect(pair(address), limit)?, address, &self.tls)
     }
+}
 
-    /// Sends a four-letter word: in plain text, or else with TLS.
-    fn ask_at(&self, name: &Address, at: impl ToSocketAddrs, word: &str) -> io::Result<String> {
-        let answer = exchange(connect(&at, ANSWER_LIMIT)?, word);
-        if answer.is_err() && self.tls.is_some() {
-            exchange(self.secure(name, connect(at, ANSWER_LIMIT)?)?, word)
-        } else {
-            answer
+/// Returns the quorum addresses that these servers may have, the likeliest first. `conf` is the answer of any server.
+fn quorum_addresses(servers: &[&OldServer], conf: &str) -> Vec<Address> {
+    // With multiAddress.enabled, a server has several addresses.
+    let lines = conf.lines().filter_map(|line| line.split(';').next()?.split_once('='));
+    let parsed =
+        lines.flat_map(|(name, all)| all.split('|').filter_map(move |one| Server::parse(name, one).ok()));
+    let reported: Vec<_> = parsed
+        .map(|server| server.peer)
+        .filter(|peer| !peer.host.is_unspecified())
+        .take(REPORTED_MAX)
+        .collect();
+    let usual_port = value(conf, "quorumPort=")
+        .and_then(|ports| ports.split('|').next()?.parse().ok())
+        .unwrap_or(QUORUM_PORT);
+    let listed = servers.iter().map(|server| Address {
+        host: server.clients.host.clone(),
+        port: server.quorum_port.unwrap_or(usual_port),
+    });
+    let has_port = |address: &Address| {
+        servers.iter().any(|server| server.quorum_port.is_none_or(|port| port == address.port))
+    };
+    let mut addresses = Vec::new();
+    for address in listed.chain(reported.into_iter().filter(has_port)) {
+        if !addresses.contains(&address) {
+            addresses.push(address);
         }
     }
-
-    fn open(&self, address: &Address, limit: Duration) -> io::Result<Box<dyn Stream>> {
-        self.secure(address, connect(pair(address), limit)?)
-    }
-
-    fn secure(&self, address: &Address, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
-        let Some(tls) = self.tls.clone() else { return Ok(Box::new(stream)) };
-        let name = address.host.as_str().to_owned().try_into().map_err(io::Error::other)?;
-        Ok(Box::new(StreamOwned::new(ClientConnection::new(tls, name).map_err(io::Error::other)?, stream)))
-    }
-
-    /// Calls `ask` for all servers at the same time.
-    fn each<T: Send>(&self, ask: impl Fn(&OldServer) -> T + Sync) -> Vec<T> {
-        thread::scope(|scope| {
-            let threads: Vec<_> = self.servers.iter().map(|server| scope.spawn(|| ask(server))).collect();
-            threads.into_iter().map(|thread| thread.join().expect("a panic ends the process")).collect()
-        })
-    }
+    addresses
 }
 
 /// Returns the mode in an answer to `srvr`. Fails for a server that can never be followed.
 fn mode(answer: &str) -> Result<&str> {
     let Some((version, mode)) = value(answer, "Zookeeper version: ").zip(value(answer, "Mode: ")) else {
-        return Ok("not serving");
+        return Ok(NOT_SERVING);
     };
     ensure!(!version.contains("zkd"), "it is a zkd: list the servers of Apache ZooKeeper");
     let number = version.split(['-', ',']).next().unwrap_or(version);
@@ -197,40 +224,23 @@ fn mode(answer: &str) -> Result<&str> {
     Ok(mode)
 }
 
-fn value<'a>(answer: &'a str, name: &str) -> Option<&'a str> {
-    answer.lines().find_map(|line| line.strip_prefix(name))
-}
-
-fn pair(address: &Address) -> (&str, u16) {
-    (address.host.as_str(), address.port)
-}
-
-fn connect(address: impl ToSocketAddrs, limit: Duration) -> io::Result<TcpStream> {
-    let mut connected = Err(io::Error::other("the name has no address"));
-    for address in address.to_socket_addrs()? {
-        connected = connected.or_else(|_| TcpStream::connect_timeout(&address, ANSWER_LIMIT));
-    }
-    let stream = connected?;
-    stream.set_read_timeout(Some(limit))?;
-    stream.set_write_timeout(Some(limit))?;
-    Ok(stream)
-}
-
-fn exchange(mut stream: impl Read + Write, word: &str) -> io::Result<String> {
-    // With the line break, a port for TLS has enough bytes to refuse them at once.
-    stream.write_all(format!("{word}\n").as_bytes())?;
-    let mut answer = Vec::new();
-    // ZooKeeper may reset the connection after its answer.
-    let _ = stream.take(SRVR_BYTES_MAX).read_to_end(&mut answer);
-    match answer.first().is_some_and(u8::is_ascii_alphabetic) {
-        true => Ok(String::from_utf8_lossy(&answer).into_owned()),
-        false => Err(io::Error::other(format!("no answer to {word}, so this may not be its client port"))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_leader_is_also_sought_in_the_other_networks_of_its_ensemble() {
+        let conf = "quorumPort=7|8\nserver.1=b:7:9|[::1]:8:9:participant;0.0.0.0:2181\nserver.2=0.0.0.0:7:9:participant\n";
+        for (quorum_port, conf, expected) in
+            [(None, "", "a:2888"), (None, conf, "a:7 b:7 [::1]:8"), (Some(8), conf, "a:8 [::1]:8")]
+        {
+            let server = OldServer { clients: Address::parse("a:2181").unwrap(), quorum_port };
+            assert_eq!(
+                Vec::from_iter(quorum_addresses(&[&server], conf).iter().map(Address::to_string)).join(" "),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn old_and_standalone_servers_are_referred_to_the_import() {

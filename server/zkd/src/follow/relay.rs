@@ -7,13 +7,16 @@ use anyhow::{Context as _, Result, bail, ensure};
 use tokio::runtime::Runtime;
 use zke_consensus::{MemberHandle, Role};
 use zke_tree::{CopyState, CopyStep, Follow, FollowStep, Notes, TakeOver};
-use zke_wire::Zxid;
-use zke_zookeeper_peer::{Event, Start};
+use zke_wire::{SessionId, Zxid};
+use zke_zookeeper_peer::{Event, PeerError, Start};
 
 use super::comparison::SecondCopy;
 use super::inbox::{Inbox, Item};
+use super::local_sessions::LocalSessions;
 use super::old_servers::OldServers;
+use super::probes::Probes;
 use super::report;
+use super::traffic::{Habit, Traffic};
 use crate::daemon::Daemon;
 
 /// The size of one log entry. It is applied within some milliseconds.
@@ -35,6 +38,8 @@ pub(super) struct Relay<'a> {
     turn: u64,
     /// The epoch of ZooKeeper's leader, after the current connection has joined it.
     joined: Option<u32>,
+    /// Counts while the current connection has joined.
+    local_sessions: LocalSessions,
     next_survey: Instant,
     next_comparison: Instant,
 }
@@ -42,7 +47,16 @@ pub(super) struct Relay<'a> {
 impl<'a> Relay<'a> {
     pub fn new(daemon: &'a Daemon, runtime: &'a Runtime) -> Self {
         let (member, now) = (&daemon.clients.member, Instant::now());
-        Self { daemon, member, runtime, turn: 0, joined: None, next_survey: now, next_comparison: now }
+        Self {
+            daemon,
+            member,
+            runtime,
+            turn: 0,
+            joined: None,
+            local_sessions: LocalSessions::default(),
+            next_survey: now,
+            next_comparison: now,
+        }
     }
 
     /// Returns the state of the move if this member leads and has caught up. Makes a new ensemble a follower first.
@@ -79,10 +93,22 @@ impl<'a> Relay<'a> {
                 return self.commit(CopyStep::Discard { paths: Vec::new() });
             }
         }
-        let inbox = Inbox::open(connection, start)?;
+        let relayed = self.relay(old, &Inbox::open(connection, start)?);
+        self.local_sessions = LocalSessions::default();
+        if relayed.as_ref().is_err_and(|error| matches!(error.downcast_ref(), Some(PeerError::TooLong))) {
+            let mut traffic = self.traffic()?;
+            traffic.record(Habit::HugeRequest, 0, "");
+            self.survey(&traffic)?;
+            // Each connection that continues would get this transaction again.
+            self.commit(CopyStep::Discard { paths: Vec::new() })?;
+        }
+        relayed
+    }
+
+    fn relay(&mut self, old: &OldServers<'_>, inbox: &Inbox) -> Result<()> {
         while self.leads() && self.follow().is_ok_and(|now| now.turn == self.turn && now.is_active()) {
-            self.relay_batch(&inbox, None)?;
-            self.check(old, &inbox)?;
+            self.relay_batch(inbox, None)?;
+            self.check(old, inbox)?;
         }
         Ok(())
     }
@@ -101,7 +127,12 @@ impl<'a> Relay<'a> {
     /// Commits the items that have arrived, but none after the transaction `until`.
     fn relay_batch(&mut self, inbox: &Inbox, until: Option<Zxid>) -> Result<()> {
         let mut next = inbox.next(IDLE_TIME)?;
-        let ends_lag = next.is_none() && self.follow()?.lag_ms > 0;
+        let (follow, mut traffic) = (self.follow()?, self.traffic()?);
+        let ends_lag = next.is_none() && follow.lag_ms > 0;
+        // A fuzzy copy can lack a session that a later transaction closes.
+        let member = self.member;
+        let is_global =
+            |id| follow.copy != CopyState::Exact || member.state().read().session(SessionId(id)).is_some();
         let (mut sessions, mut nodes, mut transactions, mut joined) =
             (Vec::new(), Vec::new(), Vec::new(), None);
         let (end, mut batch_bytes) = (Instant::now() + COLLECT_TIME, 0);
@@ -113,6 +144,7 @@ impl<'a> Relay<'a> {
                 Item::Event(Event::Heartbeat) => {}
                 Item::Event(Event::Joined { epoch, configuration }) => joined = Some((epoch, configuration)),
                 Item::Event(Event::Transaction { decoded, bytes }) => {
+                    traffic.add(&decoded, bytes.len(), is_global);
                     transactions.push(bytes);
                     if until == Some(Zxid(decoded.zxid)) {
                         break;
@@ -123,6 +155,13 @@ impl<'a> Relay<'a> {
                 next = inbox.next(end.saturating_duration_since(Instant::now()))?;
             }
         }
+        // The warning comes first, because no later leader sees these transactions.
+        if report::traffic_warnings(self.daemon, &traffic)
+            .iter()
+            .any(|new| !follow.notes.warnings.contains(new))
+        {
+            self.survey(&traffic)?;
+        }
         if !sessions.is_empty() || !nodes.is_empty() {
             self.commit(CopyStep::Parts { sessions, nodes })?;
         }
@@ -131,9 +170,10 @@ impl<'a> Relay<'a> {
         }
         if let Some((epoch, configuration)) = joined {
             // Nobody may see a complete copy without its warnings.
-            self.survey()?;
+            self.survey(&traffic)?;
             self.commit(CopyStep::Joined { configuration })?;
             self.joined = Some(epoch);
+            self.local_sessions = LocalSessions::watch(Probes::of(&self.daemon.config), self.member.clone())?;
             tracing::info!(zxid = %self.zxid(), "following ZooKeeper");
         }
         Ok(())
@@ -151,14 +191,21 @@ impl<'a> Relay<'a> {
             self.next_comparison = after_rest(now);
             return compared.context("cannot compare the trees");
         }
-        if now >= self.next_survey { self.survey() } else { Ok(()) }
+        if now >= self.next_survey { self.survey(&self.traffic()?) } else { Ok(()) }
     }
 
-    fn survey(&mut self) -> Result<()> {
+    /// Returns the traffic that the current warnings record.
+    fn traffic(&self) -> Result<Traffic> {
+        let mut traffic = Traffic::default();
+        traffic.recall(&self.follow()?.notes.warnings);
+        Ok(traffic)
+    }
+
+    fn survey(&mut self, traffic: &Traffic) -> Result<()> {
         let (follow, begun) = (self.follow()?, Instant::now());
-        let warnings = report::warnings(self.daemon, &follow);
+        let warnings = report::warnings(self.daemon, &follow, traffic, self.local_sessions.evidence());
         self.next_survey = after_rest(begun);
-        if warnings == follow.notes.warnings {
+        if warnings == follow.notes.warnings || !follow.is_active() {
             Ok(())
         } else {
             self.note(Notes { warnings, ..follow.notes.clone() })

@@ -4,13 +4,14 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tonic::Status;
-use zke_admin::follow::{FollowAnswer, FollowRequest};
+use zke_admin::follow::{FollowAnswer, FollowRequest, Phase};
 use zke_consensus::{AdminError, Serving};
 use zke_net::causes::chain;
 use zke_tree::FollowStep;
 use zke_wire::Zxid;
 
-use super::old_servers::OldServers;
+use super::members;
+use super::probes::Probes;
 use super::report::{self, Paths};
 use crate::daemon::Daemon;
 
@@ -27,9 +28,8 @@ pub(crate) async fn answer(daemon: &Daemon, json: &str) -> Result<String, Status
     let before = current(daemon)?;
     let step = match request {
         FollowRequest::Status => return encode(&before),
-        FollowRequest::Probe => {
-            return encode(&FollowAnswer { running: running(daemon).await?, ..current(daemon)? });
-        }
+        FollowRequest::Probe => return encode(&probe(daemon, Vec::new()).await?),
+        FollowRequest::ProbeWith { switched_off } => return encode(&probe(daemon, switched_off).await?),
         FollowRequest::Compare => FollowStep::Compare,
         FollowRequest::Prepare => FollowStep::Prepare { attempt: before.attempt + 1 },
         FollowRequest::Append { attempt, transactions } => {
@@ -41,12 +41,14 @@ pub(crate) async fn answer(daemon: &Daemon, json: &str) -> Result<String, Status
                     .map_err(|_| Status::failed_precondition("the tail of the log is damaged"))?,
             }
         }
-        FollowRequest::TakeOver { attempt, zxid, epoch } => match running(daemon).await?.first() {
-            Some(server) => {
-                return Err(Status::failed_precondition(format!("{server} accepts connections again")));
+        FollowRequest::TakeOver { attempt, zxid, epoch, switched_off } => {
+            match probe(daemon, switched_off).await?.running.first() {
+                Some(server) => {
+                    return Err(Status::failed_precondition(format!("{server} accepts connections again")));
+                }
+                None => FollowStep::TakeOver { attempt, zxid: Zxid(zxid), epoch },
             }
-            None => FollowStep::TakeOver { attempt, zxid: Zxid(zxid), epoch },
-        },
+        }
         FollowRequest::Abort => FollowStep::Abort,
     };
     // Another command may have begun a later attempt by the time of the answer.
@@ -80,15 +82,34 @@ fn current(daemon: &Daemon) -> Result<FollowAnswer, Status> {
             .map(|server| (server.clients.host.as_str().to_owned(), server.clients.port))
             .collect(),
         configuration: follow.configuration.clone(),
-        running: Vec::new(),
+        ..FollowAnswer::default()
     })
 }
 
-async fn running(daemon: &Daemon) -> Result<Vec<String>, Status> {
-    let followed = daemon.config.follow.clone();
-    let followed =
-        followed.ok_or_else(|| Status::failed_precondition("this member was started without --follow"))?;
-    let probe = tokio::task::spawn_blocking(move || OldServers::for_probes(&followed).running());
+async fn probe(daemon: &Daemon, switched_off: Vec<usize>) -> Result<FollowAnswer, Status> {
+    let running = with_probes(daemon, move |probes| probes.running(&switched_off));
+    Ok(match current(daemon)?.status.phase {
+        Phase::TakenOver => {
+            FollowAnswer { addresses: with_probes(daemon, Probes::addresses).await?, ..current(daemon)? }
+        }
+        // A member that does not answer must not lengthen the pause.
+        Phase::TakingOver => FollowAnswer { running: running.await?, ..current(daemon)? },
+        _ => {
+            let (running, members) = tokio::join!(running, members::survey(daemon));
+            FollowAnswer { running: running?, members, ..current(daemon)? }
+        }
+    })
+}
+
+async fn with_probes<T: Send + 'static>(
+    daemon: &Daemon,
+    ask: impl FnOnce(&Probes) -> T + Send + 'static,
+) -> Result<T, Status> {
+    if daemon.config.follow.is_none() {
+        return Err(Status::failed_precondition("this member was started without --follow"));
+    }
+    let config = daemon.config.clone();
+    let probe = tokio::task::spawn_blocking(move || ask(&Probes::of(&config)));
     probe.await.map_err(|_| Status::unavailable("this process is stopping"))
 }
 

@@ -60,7 +60,7 @@ async fn livez(State(daemon): State<Arc<Daemon>>) -> Answer {
 
 /// Reports whether this member has a vote, serves clients, and completes writes.
 async fn readyz(State(daemon): State<Arc<Daemon>>) -> Answer {
-    match unready(&daemon.clients) {
+    match unready(&daemon.clients).or_else(|| daemon.port_problem()) {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }

@@ -62,10 +62,12 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
     let problem = match (status.serving, status.stalled) {
         (Serving::No(reason), _) if !status.serving.is_ready() => Some(reason.to_string()),
         (_, Some(stalled)) => Some(stalled.to_string()),
-        _ => shortage(true),
+        _ => daemon.port_problem().or(shortage(true)),
     };
     let (close_ticket, closed_on_request) = *daemon.insight.closing.lock();
     let listen = daemon.client_address.borrow().clone().or(daemon.config.security.secure_clients.clone());
+    // Another program may answer at a port that this process has not opened.
+    let listen = listen.filter(|listen| !daemon.closed_ports.lock().contains_key(&listen.port));
     let paths = if caller == Caller::Administrator { Paths::Shown } else { Paths::Hidden };
     Summary {
         name: status.name,

@@ -8,27 +8,28 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use zke_front::telemetry::refusal_log::Reason;
-use zke_net::listener::{Admitted, Listener, Policy};
+use zke_net::listener::{Admitted, Listener, Policy, Socket};
 use zke_net::slots::{ConnectionSlot, NoSlot};
 
-use crate::config::Listen;
 use crate::daemon::Daemon;
 use crate::ports::accept::{self, ConnectionResources, PortProtocol};
+use crate::ports::client_ports::ClosedPort;
 use crate::process::workers::Workers;
-use crate::sockets::bind;
 
-/// Pause before a port that `reconfig` has chosen is tried again.
-const BIND_RETRY: Duration = Duration::from_secs(1);
 /// Time limit for answering the requests that were read before the stop.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves clients on `socket` until `Clients::stop` is cancelled. Then accepts no more connections, answers the
 /// requests that were read, and returns when all connections are closed, after [`DRAIN_TIMEOUT`] at the latest.
-pub async fn run(socket: TcpListener, protocol: PortProtocol, daemon: Arc<Daemon>, workers: Arc<Workers>) {
+pub async fn run(
+    socket: impl Into<Socket>,
+    protocol: PortProtocol,
+    daemon: Arc<Daemon>,
+    workers: Arc<Workers>,
+) {
     let clients = &daemon.clients;
     let mut connections = JoinSet::new();
     let mut listener = Listener::new(socket, ClientPolicy(&daemon));
@@ -43,7 +44,8 @@ pub async fn run(socket: TcpListener, protocol: PortProtocol, daemon: Arc<Daemon
             Some(ended) = connections.join_next() => report(ended),
             Ok(()) = address.changed(), if protocol != PortProtocol::Tls => {
                 if let Some(address) = address.borrow_and_update().clone() {
-                    listener.move_to(bind_when_free(address));
+                    let advice = "Free this port, or choose another one with reconfig";
+                    listener.move_to(ClosedPort::new(&daemon, address).open(advice));
                 }
             }
             admitted = listener.accept() => start(&mut connections, &daemon, &workers, protocol, admitted),
@@ -85,25 +87,6 @@ impl Policy for ClientPolicy<'_> {
 
     fn report_failure(&self, error: io::Error) {
         self.0.clients.refusal_log.log(None, &Reason::System(error));
-    }
-}
-
-async fn bind_when_free(address: Listen) -> TcpListener {
-    let mut bound = bind(&address).await;
-    if let Err(error) = &bound {
-        tracing::error!(
-            %error,
-            "cannot listen for clients on {address}: trying again every second. Free this port, or choose another one \
-             with reconfig"
-        );
-    }
-    loop {
-        if let Ok(socket) = bound {
-            tracing::info!(%address, "waiting for clients");
-            return socket;
-        }
-        sleep(BIND_RETRY).await;
-        bound = bind(&address).await;
     }
 }
 

@@ -18,7 +18,7 @@ use zke_wire::Zxid;
 
 use crate::operate::PollResult;
 use crate::operate::take_over::steps::Goal;
-use crate::operate::take_over::{Move, NewMembers, OldServers};
+use crate::operate::take_over::{Checks, Move, NewMembers, OldServers};
 
 const CONFIGURATION: &str = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
 const EPOCH: i64 = 3;
@@ -90,7 +90,7 @@ impl World {
         let (state, effects) = (self.answer(), self.effects);
         let link = Link(RefCell::new(&mut *self));
         let result =
-            Move { goal, accepts_warnings: false, note: |_| {} }.run(&link, &link, &state).now_or_never();
+            Move { goal, checks: &Checks::default(), note: |_| {} }.run(&link, &link, &state).now_or_never();
         assert!(goal != Goal::Rehearse || self.effects == effects, "a rehearsal has changed something");
         result
     }
@@ -181,20 +181,21 @@ impl World {
             servers: ["a", "b", "c"].map(|host| (host.to_owned(), 2181)).into(),
             configuration: follow.configuration.clone(),
             running: self.serving().iter().map(usize::to_string).collect(),
+            ..FollowAnswer::default()
         }
     }
 
     /// Returns the entry for a request. Unlike zkd, it does not probe the old servers again before a take-over.
     fn entry(&self, request: &FollowRequest) -> Option<FollowStep> {
         Some(match *request {
-            FollowRequest::Status | FollowRequest::Probe => return None,
+            FollowRequest::Status | FollowRequest::Probe | FollowRequest::ProbeWith { .. } => return None,
             FollowRequest::Compare => FollowStep::Compare,
             FollowRequest::Prepare => FollowStep::Prepare { attempt: self.answer().attempt + 1 },
             FollowRequest::Append { attempt, ref transactions } => {
                 let decoded = transactions.iter().map(|text| BASE64_STANDARD.decode(text).unwrap());
                 FollowStep::Append { attempt, transactions: decoded.map(Bytes::from).collect() }
             }
-            FollowRequest::TakeOver { attempt, zxid, epoch } => {
+            FollowRequest::TakeOver { attempt, zxid, epoch, .. } => {
                 FollowStep::TakeOver { attempt, zxid: Zxid(zxid), epoch }
             }
             FollowRequest::Abort => FollowStep::Abort,
