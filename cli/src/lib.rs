@@ -49,7 +49,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-async fn run(CommandLine { command, place, format }: CommandLine) -> Result<()> {
+async fn run(CommandLine { command, mut place, format }: CommandLine) -> Result<()> {
+    place.read_configs()?;
     let target = async |named: &common_args::EnsembleName| place.find(named.name.as_deref()).await;
     match command {
         Command::Status(named) => status::run(&target(&named).await?, format).await,

@@ -11,13 +11,15 @@ pub mod session;
 mod words;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{env, fs};
 
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use zke_admin::insight::Summary;
+use zke_config::Layout;
 
 use crate::exit::{Exit, sentence};
 use crate::output;
@@ -50,6 +52,9 @@ pub struct ConnectOptions {
     /// Without Kubernetes: the dataDir of a zkd on this machine, to change that member. Can be repeated
     #[arg(long = "data-dir", global = true, value_name = "DIR")]
     pub data_dirs: Vec<PathBuf>,
+    /// Like --data-dir, for the directories in this zoo.cfg
+    #[arg(long = "config", global = true, value_name = "FILE")]
+    configs: Vec<PathBuf>,
     /// How long to wait for one answer
     #[arg(long, global = true, value_name = "TIME", default_value = "10s", value_parser = crate::common_args::duration)]
     request_timeout: Duration,
@@ -66,6 +71,28 @@ pub struct Target<'a> {
 }
 
 impl ConnectOptions {
+    /// Puts the `dataDir` of each `--config` at the start of `data_dirs`. Call it once, before the options are used.
+    pub fn read_configs(&mut self) -> Result<()> {
+        for (number, file) in self.configs.iter().enumerate() {
+            let bytes = fs::read(file)
+                .map_err(|error| Exit::Usage.because(format!("cannot read {}: {error}", file.display())))?;
+            let text = String::from_utf8_lossy(&bytes);
+            let variables = env::vars_os()
+                .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+            let layout = Layout::of(file, text.trim_start_matches('\u{feff}'), variables);
+            self.data_dirs.insert(number, layout.map_err(|error| Exit::Usage.wrap(error))?.data_dir);
+        }
+        Ok(())
+    }
+
+    /// Returns the option that names one of the `data_dirs` to `zkd`. A configuration also names the `dataLogDir`.
+    pub fn for_zkd<'a>(&'a self, data_dir: &'a Path) -> [&'a Path; 2] {
+        match self.configs.iter().zip(&self.data_dirs).find(|(_, dir)| *dir == data_dir) {
+            Some((file, _)) => ["--config".as_ref(), file],
+            None => ["--data-dir".as_ref(), data_dir],
+        }
+    }
+
     pub fn is_kubernetes(&self) -> bool {
         self.hosts.is_empty() && self.data_dirs.is_empty()
     }

@@ -55,7 +55,8 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
                 format!("{} runs, and has applied {} nodes up to zxid {:#x}", one.name, one.nodes, one.zxid)
             }
             Err(_) if member.has_socket() => {
-                match zkd("recover", |zkd| zkd.args(["--data-dir", &member.name]).args(log_dir)) {
+                match zkd("recover", |zkd| zkd.args(target.place.for_zkd(member.name.as_ref())).args(log_dir))
+                {
                     Ok((_, message)) => {
                         message.split(". Nothing was changed").next().unwrap_or_default().to_owned()
                     }
@@ -72,9 +73,9 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
         }
         false => "",
     };
-    let step = "Stop all servers, and run this command with --data-dir on each zkd. Where the term, and then the index, is highest, run:\n  \
-        zkd recover --data-dir DIR --accept-data-loss\n\
-        If the server has a dataLogDir, add --log-dir to both commands.";
+    let step = "Stop all servers, and run this command with --config on each zkd. Where the term, and then the index, is highest, run:\n  \
+        zkd recover --config FILE --accept-data-loss\n\
+        With --data-dir instead of --config, add --log-dir to both commands if the server has a dataLogDir.";
     done(
         format,
         json!({"needed": true, "findings": findings}),

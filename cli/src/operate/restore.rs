@@ -115,7 +115,7 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, format: Format) -> Res
         (Some(name), true) => return new_ensemble::run(place, asked, name, format).await,
         (None, false) => {
             let dir = data_dir(place)?;
-            let (report, message) = asked.by_zkd(place, |zkd| zkd.arg("--data-dir").arg(dir)).await?;
+            let (report, message) = asked.by_zkd(place, |zkd| zkd.args(place.for_zkd(dir))).await?;
             return done(format, report, &format!("restored; {message}"));
         }
         (Some(_), false) => {

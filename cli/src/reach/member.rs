@@ -15,6 +15,7 @@ use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery, Load, Sessions,
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{FollowMessage, InspectRequest};
 use zke_net::local_socket;
+use zke_storage::disk::links;
 
 use super::cluster::Cluster;
 use super::login::Tls;
@@ -153,12 +154,14 @@ impl Member {
         call: impl AsyncFnOnce(&mut AdminClient<Channel>) -> Result<Response<T>, Status>,
     ) -> Result<T> {
         let Route::Socket(socket) = &self.route else { return Err(needs_socket(&self.name)) };
+        links::check(socket).map_err(|error| Exit::Denied.wrap(error))?;
         within(self.request_timeout, async {
             let channel = local_socket::connect(socket).await;
             let channel = channel.map_err(|error| {
                 let (socket, cause) = (socket.display(), Error::from(error).root_cause().to_string());
-                Exit::Unavailable
-                    .because(format!("cannot connect to {socket}: {cause}. Does zkd run, and as your user?"))
+                Exit::Unavailable.because(format!(
+                    "cannot connect to {socket}: {cause}. Does zkd run? If it has another user, use sudo"
+                ))
             })?;
             let answer =
                 call(&mut AdminClient::new(channel).max_decoding_message_size(ANSWER_MAX_BYTES)).await;

@@ -11,6 +11,7 @@ pub mod digest_algorithm;
 mod follow;
 pub mod java_options;
 pub mod kerberos;
+mod layout;
 pub mod limits;
 mod live;
 mod managed;
@@ -28,6 +29,7 @@ use std::path::PathBuf;
 
 pub use follow::KEY as FOLLOW_KEY;
 pub use follow::{Followed, OldServer};
+pub use layout::Layout;
 pub use live::Live;
 pub use managed::{Managed, PeerTls};
 use options::Options;
@@ -81,6 +83,8 @@ pub struct Config {
     /// `zke.replaceEmptiedServers`: whether this server, while it leads, replaces the old disk of a server whose data
     /// directory was emptied. Always false under the operator, which replaces disks itself.
     pub replace_emptied_servers: bool,
+    /// `zke.maxApplyLevel`: the highest level to which this server raises the apply level while it leads.
+    pub apply_level_max: Option<u32>,
     /// `audit.enable`: whether the audit log is written.
     pub audit: bool,
     pub four_letter_words: Whitelist,

@@ -64,13 +64,13 @@ pub fn config(
     finish(settings, directories, Ports { clients, http_host: None }, security, ensemble)
 }
 
-struct Directories {
-    data: PathBuf,
-    log: PathBuf,
+pub(crate) struct Directories {
+    pub data: PathBuf,
+    pub log: PathBuf,
 }
 
 impl Directories {
-    fn take(settings: &mut Settings, file: &Path) -> Result<Self, ConfigError> {
+    pub(crate) fn take(settings: &mut Settings, file: &Path) -> Result<Self, ConfigError> {
         let advice = "name the directory for snapshots and identity";
         let data = settings.take_as("dataDir", Setting::path)?;
         let data = data.ok_or_else(|| settings.missing(file, "dataDir", advice))?;
@@ -154,7 +154,7 @@ fn described_ensemble(
 /// Returns whether this server runs without an ensemble. As in ZooKeeper, with `standaloneEnabled=false` a single
 /// `server.N` line is an ensemble that can grow, and a file that has lost these lines does not start a standalone
 /// server.
-fn is_standalone(settings: &Settings, lines: &[Setting]) -> Result<bool, ConfigError> {
+pub(crate) fn is_standalone(settings: &Settings, lines: &[Setting]) -> Result<bool, ConfigError> {
     match settings.get("standaloneEnabled") {
         Some(setting) if !setting.bool()? && lines.is_empty() => {
             Err(setting
@@ -251,6 +251,10 @@ fn finish(
         standalone_enabled: settings.take_as("standaloneEnabled", Setting::bool)?.unwrap_or(true),
         replace_emptied_servers: !matches!(ensemble, Ensemble::Managed(_))
             && settings.take_as("zke.replaceEmptiedServers", Setting::bool)?.unwrap_or(true),
+        apply_level_max: match ensemble {
+            Ensemble::Managed(_) => None,
+            _ => settings.take_as("zke.maxApplyLevel", Setting::positive)?.map(i32::unsigned_abs),
+        },
         enforce_quota: settings.take_as("enforceQuota", Setting::bool)?.unwrap_or(false),
         four_letter_words,
         log_filter,

@@ -52,6 +52,8 @@ pub struct Options {
     pub replace_blank_disks: bool,
     /// The newest apply level that this member supports. The ensemble uses the newest one that all members support.
     pub newest_apply_level: u32,
+    /// The highest level to which this member raises the apply level by itself, while it leads.
+    pub apply_level_max: Option<u32>,
 }
 
 /// The relation between the configuration in `/zookeeper/config` and the membership: one is changed, and the other
@@ -83,6 +85,7 @@ impl Default for Options {
             configured: Configured::Nowhere,
             replace_blank_disks: true,
             newest_apply_level: zke_tree::newest_apply_level(),
+            apply_level_max: None,
         }
     }
 }

@@ -339,6 +339,12 @@ pub const KEYS: &[(&str, Effect)] = &[
         ),
     ),
     (
+        "zke.maxApplyLevel",
+        Differs(
+            "only zkd has this key: the leader raises the apply level no higher, so that an upgrade can be reverted",
+        ),
+    ),
+    (
         "zke.keytab",
         Differs("only zkd has this key: the keytab for Kerberos, instead of the one in the JAAS file"),
     ),

@@ -13,6 +13,8 @@
 #[cfg(feature = "fault")]
 mod crash;
 mod flushes;
+pub mod links;
+pub mod owner;
 mod point;
 mod read_only;
 mod real;

@@ -69,6 +69,16 @@ impl Access {
     /// [`AccessError`], which names the file.
     pub fn load(security: &Security) -> Result<Self, AccessError> {
         let sources = Sources::load(security)?;
+        Self::of(security, Sources { kerberos: kerberos::acceptor(security)?, ..sources })
+    }
+
+    /// Reads the same files as [`Access::load`], in a process that lacks the [variables](kerberos::environment) for Kerberos.
+    pub(crate) fn check(security: &Security) -> Result<(), AccessError> {
+        Self::of(security, Sources::load(security)?)?;
+        kerberos::check(security)
+    }
+
+    fn of(security: &Security, sources: Sources) -> Result<Self, AccessError> {
         let tls = security.tls.as_ref().map(|tls| ClientTls::load(tls, sources.user_certificates()));
         Ok(Self {
             security: security.clone(),
@@ -137,7 +147,7 @@ impl Sources {
             users: users.transpose()?,
             jaas: jaas.transpose()?,
             super_digest: super_digest.transpose()?,
-            kerberos: kerberos::acceptor(security)?,
+            kerberos: None,
         })
     }
 

@@ -5,6 +5,8 @@
 
 mod backup;
 mod blank_member;
+mod check;
+mod directories;
 mod export;
 mod file;
 mod import;
@@ -26,11 +28,12 @@ mod volume;
 
 use std::error::Error as _;
 use std::io::{self, BufWriter, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use zke_storage::StorageError;
 
 use crate::config;
 use crate::existing_data::replay::InspectError;
@@ -48,7 +51,7 @@ pub enum Command {
     Restore(restore::Restore),
     /// Begin a new ensemble with the data directory or a snapshot of an Apache ZooKeeper server. Its clients keep their sessions
     Import(import::Import),
-    /// Write the data of a stopped server as a data directory of Apache ZooKeeper
+    /// Write the data of a stopped server as a data directory of Apache ZooKeeper. Of several servers, use the last leader
     Export(export::Export),
     /// Begin a new ensemble with the data of one stopped server, after the majority was lost permanently
     Recover(recover::Recover),
@@ -56,8 +59,8 @@ pub enum Command {
     Prune(prune::Prune),
     /// Print and check the data directory of a stopped server. The exit code is 1 if something is wrong
     Inspect(inspect::Inspect),
-    /// Print the meaning of each line of a zoo.cfg. The exit code is 1 if no server can start with it
-    Check { file: PathBuf },
+    /// Print the meaning of each line of a zoo.cfg, and read the files that it names. The exit code is 1 if no server can start with it
+    Check(check::Check),
     /// Print the state of the running server with this configuration. The exit code is 1 unless it accepts writes or follows ZooKeeper
     Status(config::Arguments),
     /// Wait until another server accepts writes. The exit code is 1 after the timeout
@@ -88,7 +91,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
         Command::Prune(prune) => (prune.report.clone(), prune.run()),
         Command::Inspect(inspect) => return run_inspect(&inspect),
-        Command::Check { file } => return check(&file),
+        Command::Check(check) => return check.run(),
         Command::Status(arguments) => return status::run(&arguments),
         Command::Reach(reach) => return status::print(reach.run()),
         Command::Tail(tail) => return status::print(tail.run()),
@@ -103,8 +106,15 @@ pub fn run(command: Command) -> ExitCode {
 }
 
 fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
+    let directories = match inspect.directories() {
+        Ok(directories) => directories,
+        Err(failure) => {
+            eprintln!("{}", failure.message);
+            return ExitCode::FAILURE;
+        }
+    };
     let mut out = BufWriter::new(io::stdout().lock());
-    let inspected = inspect.run(&mut out);
+    let inspected = inspect.run(&directories, &mut out);
     // A reader that stopped early, such as head, is not an error.
     let _ = out.flush();
     match inspected {
@@ -113,21 +123,10 @@ fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
         Err(flaw) => {
             let cause = flaw.source().map(|cause| format!(": {cause}")).unwrap_or_default();
             eprintln!("{flaw}{cause}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn check(file: &Path) -> ExitCode {
-    match config::check(file) {
-        Ok(report) => {
-            // A reader that stopped early, such as head, is not an error.
-            let _ = write!(io::stdout(), "{report}");
-            if report.starts { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
-        Err(error) => {
-            let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
-            eprintln!("{error}{cause}");
+            if matches!(flaw, InspectError::Storage(StorageError::Missing { file }) if file.starts_with("log-"))
+            {
+                eprintln!("{}", directories.log_advice("--log"));
+            }
             ExitCode::FAILURE
         }
     }

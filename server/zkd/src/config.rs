@@ -51,9 +51,21 @@ pub struct Loaded {
 /// # Errors
 /// [`ConfigError`] if a file cannot be read, or if a setting is invalid or unsupported.
 pub fn load(arguments: &Arguments) -> Result<Loaded, ConfigError> {
-    let environment = env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    load_with(arguments, &environment.collect())
+    load_with(arguments, &variables().collect())
+}
+
+/// Reads only the directories of a configuration.
+pub(crate) fn layout(file: &Path) -> Result<Layout, ConfigError> {
+    Layout::of(file, &read_text(file)?, variables())
+}
+
+/// Like [`layout`], for the file of an Apache ZooKeeper, to which the variables of zkd do not apply.
+pub(crate) fn zookeeper_layout(file: &Path) -> Result<Layout, ConfigError> {
+    Layout::of(file, &read_text(file)?, std::iter::empty())
+}
+
+fn variables() -> impl Iterator<Item = (String, String)> {
+    env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
 fn load_with(arguments: &Arguments, variables: &BTreeMap<String, String>) -> Result<Loaded, ConfigError> {

@@ -1,4 +1,5 @@
-//! Readers of files: as text, and again after a change.
+//! Small files: read as text, read again after a change, and the note of the last backup.
 
 pub(crate) mod followed_files;
+pub(crate) mod last_backup;
 pub(crate) mod text_file;

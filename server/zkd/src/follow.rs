@@ -40,6 +40,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// old servers that run again.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// Reads the certificates and the password for ZooKeeper, if the server follows one.
+pub(crate) fn check_files(config: &crate::config::Config) -> Result<()> {
+    if config.follow.is_some() { OldServers::load(config).map(drop) } else { Ok(()) }
+}
+
 /// Does this member's part of the following. Returns only if the server must stop.
 pub(crate) async fn run(daemon: &Arc<Daemon>) -> Error {
     let member = &daemon.clients.member;

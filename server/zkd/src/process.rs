@@ -4,5 +4,6 @@ pub mod container;
 pub mod logging;
 pub mod memory;
 pub mod open_files;
+pub(crate) mod readiness;
 pub mod shutdown;
 pub mod workers;

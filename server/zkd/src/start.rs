@@ -38,7 +38,7 @@ use crate::monitoring::metrics;
 use crate::ports::{client_ports, listener, peer_port, reconfig_ports};
 use crate::process::shutdown::StopReason;
 use crate::process::workers::{self, Workers};
-use crate::process::{container, logging, shutdown};
+use crate::process::{container, logging, readiness, shutdown};
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -75,6 +75,7 @@ pub(crate) fn run_with(loaded: Loaded, prepare: impl FnOnce(&Arc<Clients>)) -> a
     let admin = runtime("admin", ADMIN_THREADS)?;
     let front = runtime(workers::NAME, FRONT_THREADS)?;
     let signalled = shutdown::listen(&front).context("cannot wait for signals")?;
+    shutdown::ignore_hangup(&front).context("cannot wait for signals")?;
     let outcome =
         front.block_on(serve(config, &raft, &admin, &signalled, prepare)).inspect(|_| logging::finish(""));
     // A signal cancels a restart. Check this after all waits, because the next run does not get the signal.
@@ -182,6 +183,7 @@ async fn serve(
     };
     match (&members, known.get(&disk_member).map(|node| node.name.as_str())) {
         (Membership::Servers { .. }, Some(ALONE_NAME)) => {
+            readiness::announce();
             return conversion::to_ensemble(&member, &disk, &members.listed(), answer_peers, signalled).await;
         }
         (Membership::Alone, Some(name)) if known.len() == 1 && name.starts_with("server.") => {
@@ -228,6 +230,7 @@ async fn serve(
     tokio::spawn(Arc::clone(&daemon).follow_settings());
     let running = Arc::clone(&daemon);
     tokio::spawn(async move { running.run().await });
+    readiness::announce();
 
     let mut reset = None;
     let outcome = tokio::select! {
@@ -364,6 +367,7 @@ fn setup(
             configured: members.configured(config),
             replace_blank_disks: config.replace_emptied_servers,
             newest_apply_level: newest_apply_level(),
+            apply_level_max: config.apply_level_max,
         },
         drivers: Drivers::Threads,
         transport: Arc::new(SharedTransport(transport)),

@@ -4,6 +4,7 @@
 mod beside_zookeeper;
 mod briefing;
 mod bucket;
+mod check;
 mod encrypted;
 mod import;
 mod in_place;
@@ -13,6 +14,7 @@ mod managed;
 mod program;
 mod roles;
 mod subtree;
+mod sudo;
 mod targets;
 mod verify;
 mod zookeeper;

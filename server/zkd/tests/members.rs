@@ -18,6 +18,7 @@ mod read_only;
 mod reconfig;
 mod recovery;
 mod secrets;
+mod service;
 mod streams;
 mod transfer;
 

@@ -1,38 +1,40 @@
 //! Writes a data directory with which ZooKeeper 3.9 can start.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
+
+use rustix::fs::{Mode, renameat};
+use zke_storage::disk::owner::{self, Owner};
 
 use crate::log;
 use crate::snapshot::Snapshot;
 
 /// Writes `snapshot`, which was taken at `zxid`, below `data_dir`. ZooKeeper can use it as its `dataDir`. All files are
-/// durable when this returns.
+/// durable when this returns. Those that root writes belong to the owner of `data_dir`.
 ///
 /// # Errors
 /// Those of the file system. The snapshot is renamed last, so ZooKeeper ignores the files that an error leaves.
-#[expect(clippy::disallowed_methods, reason = "the directory is synced after the rename")]
 pub fn write_directory(data_dir: &Path, snapshot: &Snapshot, zxid: i64) -> io::Result<()> {
-    let folder = data_dir.join("version-2");
-    fs::DirBuilder::new().recursive(true).mode(0o755).create(&folder)?;
+    let folder = owner::create_directory(&data_dir.join("version-2"), Mode::from_raw_mode(0o755), None)?;
     let epoch = (zxid >> 32).to_string();
     for name in ["acceptedEpoch", "currentEpoch"] {
-        write(&folder.join(name), |file| file.write_all(epoch.as_bytes()))?;
+        write(&folder, name, |file| file.write_all(epoch.as_bytes()))?;
     }
     // An empty log. ZooKeeper does not need it, but it shows that no log is missing.
-    write(&folder.join(format!("log.{zxid:x}")), |file| file.write_all(&log::header()))?;
-    let unfinished = folder.join("unfinished");
-    write(&unfinished, |file| snapshot.write(file))?;
-    fs::rename(&unfinished, folder.join(format!("snapshot.{zxid:x}")))?;
-    File::open(&folder)?.sync_all()?;
-    File::open(data_dir)?.sync_all()
+    write(&folder, &format!("log.{zxid:x}"), |file| file.write_all(&log::header()))?;
+    write(&folder, "unfinished", |file| snapshot.write(file))?;
+    renameat(&folder, "unfinished", &folder, format!("snapshot.{zxid:x}"))?;
+    folder.sync_all()
 }
 
-fn write(path: &Path, put: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) -> io::Result<()> {
+fn write(
+    folder: &File,
+    name: &str,
+    put: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
+) -> io::Result<()> {
     // Only the owner may read: a snapshot has the data of all nodes, and the ids that give access to sessions.
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let file = owner::create_file(folder, name, Owner::of(folder))?;
     let mut file = BufWriter::with_capacity(1 << 20, file);
     put(&mut file)?;
     file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()

@@ -81,11 +81,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 }
 
 /// Restores `archive` to an empty `disk` without a running server. The disk becomes the only member of its ensemble.
-/// Returns the member id, which is derived from `fresh_member_id`.
+/// The log is on `log_disk`, which can be the same disk. Returns the member id, which is derived from `fresh_member_id`.
 ///
 /// After an error, the disk contains nothing that is used.
 pub fn restore_offline<D: Disk>(
     disk: &D,
+    log_disk: &D,
     segment_bytes_max: u64,
     name: &str,
     fresh_member_id: u64,
@@ -93,7 +94,7 @@ pub fn restore_offline<D: Disk>(
     archive: impl Read,
 ) -> Result<MemberId, AdminError> {
     let state = read_to_begin(archive, &asked)?;
-    begin_offline(disk, disk, segment_bytes_max, name, fresh_member_id, asked, state)
+    begin_offline(disk, log_disk, segment_bytes_max, name, fresh_member_id, asked, state)
 }
 
 /// Imports the data of another product to an empty `disk`, which becomes the only member of its ensemble. The log is on

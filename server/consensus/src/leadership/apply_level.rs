@@ -7,7 +7,7 @@
 //! [`zke_tree::expect_apply_level`].
 //!
 //! Under an operator, the level of an ensemble that has served is raised only on request, so that an update can be reverted
-//! until then.
+//! until then. Without an operator, a setting can hold the level.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         if !matches!(self.core.options.configured, Configured::ByOperator { .. })
             || !self.core.replica.summary().has_served
         {
-            self.raise_apply_level_to(term, u32::MAX);
+            self.raise_apply_level_to(term, self.core.options.apply_level_max.unwrap_or(u32::MAX));
         }
     }
 

@@ -1,21 +1,21 @@
 //! A directory that is only read. Nothing in it is changed, and no lock file is created.
 //!
 //! It may be a copy, or mounted read-only. A directory that a running process uses is refused,
-//! since its files would be read at different moments.
+//! since its files would be read at different moments. Root follows only its own [`links`].
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use super::real::LOCK;
-use super::{Disk, DiskFile};
+use super::{Disk, DiskFile, links};
 use crate::StorageError;
 
 /// A read-only directory. Every method that would change it fails.
 #[derive(Debug, Clone)]
 pub struct ReadOnlyDisk {
-    path: PathBuf,
+    handle: Arc<File>,
     /// Prevents a server from starting on this directory. `None` if there is no lock file, which means that no server
     /// has ever used the directory.
     _lock: Option<Arc<File>>,
@@ -28,14 +28,15 @@ impl ReadOnlyDisk {
     /// [`StorageError::InUse`] if a process uses it, [`StorageError::Io`] if it cannot be read.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
         let shown = path.display().to_string();
-        fs::read_dir(path).map_err(|source| StorageError::io("open the directory", &shown, source))?;
-        let lock = match File::open(path.join(LOCK)) {
+        let handle = links::open_directory(path)
+            .map_err(|source| StorageError::io("open the directory", &shown, source))?;
+        let lock = match links::open_file_in(&handle, LOCK.as_ref()) {
             Ok(lock) => Some(lock),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(source) => return Err(StorageError::io("open the lock file in", &shown, source)),
         };
         match lock.as_ref().map(File::try_lock_shared) {
-            None | Some(Ok(())) => Ok(Self { path: path.to_owned(), _lock: lock.map(Arc::new) }),
+            None | Some(Ok(())) => Ok(Self { handle: Arc::new(handle), _lock: lock.map(Arc::new) }),
             Some(Err(TryLockError::WouldBlock)) => Err(StorageError::InUse { directory: shown }),
             Some(Err(TryLockError::Error(source))) => Err(StorageError::io("lock", &shown, source)),
         }
@@ -54,11 +55,11 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<ReadOnlyFile> {
-        OpenOptions::new().read(true).open(self.path.join(name)).map(ReadOnlyFile)
+        links::open_file_in(&self.handle, name.as_ref()).map(ReadOnlyFile)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        super::real::list(&File::open(&self.path)?)
+        super::real::list(&self.handle)
     }
 
     fn remove(&self, _: &str) -> io::Result<()> {

@@ -3,6 +3,7 @@
 //! No file outside of the directory is used: it is opened once, every name is relative to it, and no
 //! symbolic link in it is followed. Two processes never share a directory: an exclusive lock on the
 //! file `lock` is held until the last handle is closed, also if the process dies.
+//! Files that root creates belong to the [user of the directory](Owner::of_disk).
 
 use std::ffi::CStr;
 use std::fs::{DirBuilder, File, TryLockError};
@@ -17,6 +18,7 @@ use rustix::fs::{AtFlags, Dir, FallocateFlags, FileType, Mode, OFlags, openat, r
 use rustix::io::Errno;
 
 use super::flushes::Flushes;
+use super::owner::{Owner, create_file};
 use super::{Disk, DiskFile};
 use crate::StorageError;
 
@@ -35,6 +37,7 @@ struct Directory {
     path: PathBuf,
     /// The directory itself. Its path may lead elsewhere by now.
     handle: File,
+    owner: Option<Owner>,
     /// Closing this file releases the lock.
     _lock: File,
     flushes: Arc<Flushes>,
@@ -56,13 +59,17 @@ impl RealDisk {
     /// Like [`RealDisk::open`], for a directory that is open for reading. `path` is never opened.
     pub fn lock(handle: File, path: &Path) -> Result<RealDisk, StorageError> {
         let shown = path.display().to_string();
-        let lock = open_in(&handle, LOCK, OFlags::CREATE)
-            .map_err(|source| StorageError::io("open the lock file in", &shown, source))?;
+        let owner = Owner::of_disk(&handle);
+        let lock = match create_file(&handle, LOCK, owner) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => open_in(&handle, LOCK),
+            created => created,
+        };
+        let lock = lock.map_err(|source| StorageError::io("open the lock file in", &shown, source))?;
         match lock.try_lock() {
             Ok(()) => {
                 let (path, flushes, transfers) = (path.to_owned(), Arc::default(), Arc::default());
                 Ok(RealDisk {
-                    directory: Arc::new(Directory { path, handle, _lock: lock, flushes, transfers }),
+                    directory: Arc::new(Directory { path, handle, owner, _lock: lock, flushes, transfers }),
                 })
             }
             Err(TryLockError::WouldBlock) => Err(StorageError::InUse { directory: shown }),
@@ -96,12 +103,12 @@ impl Disk for RealDisk {
     fn create(&self, name: &str) -> io::Result<RealFile> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        let file = open_in(&self.directory.handle, plain(name)?, OFlags::CREATE | OFlags::EXCL)?;
+        let file = create_file(&self.directory.handle, plain(name)?, self.directory.owner)?;
         Ok(self.real_file(file))
     }
 
     fn open(&self, name: &str) -> io::Result<RealFile> {
-        let file = open_in(&self.directory.handle, plain(name)?, OFlags::empty())?;
+        let file = open_in(&self.directory.handle, plain(name)?)?;
         Ok(self.real_file(file))
     }
 
@@ -191,9 +198,9 @@ fn plain(name: &str) -> io::Result<&str> {
 }
 
 /// Opens a file of `directory` for reading and writing.
-fn open_in(directory: &File, name: &str, flags: OFlags) -> io::Result<File> {
-    let flags = flags | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(File::from(openat(directory, name, flags, Mode::RUSR | Mode::WUSR)?))
+fn open_in(directory: &File, name: &str) -> io::Result<File> {
+    let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(File::from(openat(directory, name, flags, Mode::empty())?))
 }
 
 /// The free space on the volume of `directory` for this user.

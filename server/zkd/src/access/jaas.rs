@@ -82,6 +82,8 @@ struct Module {
     class: String,
     /// The line, the name and the value of each option.
     options: Vec<(usize, String, String)>,
+    /// The lines of the passwords that begin with a single quote instead of a double quote.
+    single_quoted: Vec<usize>,
 }
 
 fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
@@ -90,6 +92,9 @@ fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
         Some(DIGEST) => {}
         Some(KERBEROS) => return Ok(users),
         _ => return Err(JaasError::UnknownModule { line }),
+    }
+    for line in module.single_quoted {
+        tracing::warn!(line, "the single quotes in the JAAS file are part of the password: write \" instead");
     }
     for (line, name, value) in module.options {
         let Some(user) = name.strip_prefix("user_") else { continue };
@@ -140,12 +145,21 @@ fn module(tokens: &mut Tokens<'_>, class: String) -> Result<Module, JaasError> {
                 .expected("required, requisite, sufficient or optional after a login module's class");
         }
     }
-    let mut options = Vec::new();
+    let (mut options, mut single_quoted) = (Vec::new(), Vec::new());
     loop {
         match tokens.next()? {
-            Some(Token::Sign(';')) => return Ok(Module { line, class, options }),
+            Some(Token::Sign(';')) => return Ok(Module { line, class, options, single_quoted }),
             Some(Token::Text(name)) => {
-                tokens.expect('=', "an equals sign after an option's name")?;
+                // A space in single quotes ends the value, so the rest of it looks like a name.
+                let expected = match single_quoted.last() == Some(&tokens.line) {
+                    true => "double quotes around the value, not single quotes",
+                    false => "an equals sign after an option's name",
+                };
+                tokens.expect('=', expected)?;
+                tokens.skip_space_and_comments()?;
+                if name.starts_with("user_") && matches!(tokens.chars.peek(), Some('\'' | '‘' | '’')) {
+                    single_quoted.push(tokens.line);
+                }
                 let Some(Token::Text(value)) = tokens.next()? else {
                     return tokens.expected("an option's value, in quotes");
                 };

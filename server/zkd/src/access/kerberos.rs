@@ -31,6 +31,16 @@ pub(super) fn acceptor(security: &Security) -> Result<Option<Arc<dyn Acceptor>>,
     acceptor.map(Some).map_err(|problem| AccessError::Kerberos { keytab, problem })
 }
 
+/// Checks that this build has Kerberos if it is configured, and that its files can be opened.
+pub(super) fn check(security: &Security) -> Result<(), AccessError> {
+    if !cfg!(feature = "kerberos") {
+        return acceptor(security).map(drop);
+    }
+    environment(security)?.into_iter().try_for_each(|(_, path)| {
+        std::fs::File::open(&path).map(drop).map_err(|source| AccessError::Read { path, source })
+    })
+}
+
 fn keytab(security: &Security) -> Result<Option<PathBuf>, AccessError> {
     match (&security.kerberos.keytab, &security.sasl) {
         (None, Some(sasl)) => jaas::keytab(&read_jaas(&sasl.jaas)?, &sasl.section)

@@ -25,6 +25,7 @@ use super::member::{MemberTarget, runtime, status};
 use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::state_stream::Stream;
 use super::volume::{IfMissing, Volume, open_below, open_in};
+use crate::files::last_backup;
 
 /// Maximum length of an archive's name. It leaves room for file name extensions.
 const NAME_BYTES_MAX: usize = 200;
@@ -87,6 +88,9 @@ impl Backup {
             Location::File(dir) => self.write_file(member, dir, access.keys)?,
             Location::Url(prefix) => self.upload(member, prefix.join(&path), &access)?,
         };
+        if matches!(taken, Taken::New(_)) && !self.lost_writes {
+            self.record_time();
+        }
         let (before, artifact) = match taken {
             Taken::New(artifact) => ("", artifact),
             Taken::Reused(artifact) => ("already done: ", artifact),
@@ -100,6 +104,14 @@ impl Backup {
             artifact.zxid, artifact.size_bytes
         );
         Ok(Report { artifact: Some(Artifact { path, ..artifact }), ..Report::succeeded(message) })
+    }
+
+    /// Sets the metric of a server on this machine. A failure does not make the backup invalid.
+    fn record_time(&self) {
+        let Ok(Some(socket)) = self.door.socket() else { return };
+        if let Err(error) = last_backup::record(&socket.with_file_name(".")) {
+            eprintln!("warning: cannot record the time of this backup beside {}: {error}", socket.display());
+        }
     }
 
     async fn connect(&self) -> Outcome<(AdminClient<Channel>, EnsembleId)> {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use zke_storage::{DiskState, Identity, ReadOnlyDisk, StorageError};
+use zke_storage::{DiskState, Identity, StorageError};
 use zke_tree::{CONFIG_PATH, LogIndex, State, StoredNode, is_session_id};
 use zke_wire::{SessionId, Zxid};
 use zke_zookeeper_files::{
@@ -17,6 +17,7 @@ use zke_zookeeper_files::{
 };
 
 use super::ReportTo;
+use super::directories::{Directories, StoppedServer, owner_advice};
 use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::target::expect_empty;
 use crate::existing_data::replay::{InspectError, replayed};
@@ -28,13 +29,9 @@ const DATA_BYTES_MAX: usize = 0xf_ffff;
 
 #[derive(Debug, Clone, Args)]
 pub struct Export {
-    /// The data directory of a stopped server. If there are several servers, use that of the last leader
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
-    /// The directory of the server's log, if the configuration has a dataLogDir
-    #[arg(long, value_name = "DIR")]
-    log_dir: Option<PathBuf>,
-    /// Write a dataDir of ZooKeeper to this empty directory
+    #[command(flatten)]
+    server: StoppedServer,
+    /// Write a dataDir of ZooKeeper to this empty directory. With sudo, the files get the owner of that directory
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
     #[command(flatten)]
@@ -43,8 +40,9 @@ pub struct Export {
 
 impl Export {
     pub(super) fn run(&self) -> Outcome<Report> {
-        expect_empty("--to", &self.to, &[&self.data_dir, self.log_dir.as_ref().unwrap_or(&self.data_dir)])?;
-        let state = self.state()?;
+        let directories = self.server.directories()?;
+        expect_empty("--to", &self.to, &directories.paths().collect::<Vec<_>>(), &[])?;
+        let state = Self::state(&directories)?;
         // Use a zxid above the last one that clients have seen. After a reconnect, ZooKeeper notifies clients only of
         // later changes, and they must learn that the ephemeral nodes of other sessions were deleted.
         let zxid = Zxid(state.last_zxid().0 + 1);
@@ -68,27 +66,24 @@ impl Export {
             "{nodes} nodes and {sessions} sessions up to zxid {zxid} are in {to}; start ZooKeeper with dataDir={to} \
              and without dataLogDir"
         );
-        Ok(Report::succeeded(message))
+        Ok(Report::succeeded(message + &owner_advice([self.to.as_path()])))
     }
 
     /// Returns the state that the server would have after its next start.
-    fn state(&self) -> Outcome<State> {
-        let disk = ReadOnlyDisk::open(&self.data_dir).map_err(|error| storage(&error))?;
-        let log_disk = match &self.log_dir {
-            Some(log_dir) => ReadOnlyDisk::open(log_dir).map_err(|error| storage(&error))?,
-            None => disk.clone(),
-        };
+    fn state(directories: &Directories) -> Outcome<State> {
+        let (disk, log_disk) = directories.read().map_err(|error| storage(&error))?;
         let identity = Identity::load(&disk).map_err(|error| storage(&error))?;
         let identity = identity.filter(Identity::has_log).ok_or_else(|| {
-            let message = format!("{} does not contain the data of a server", self.data_dir.display());
+            let message = format!("{} does not contain the data of a server", directories.data.display());
             Failure::new(Reason::NotFound, message)
         })?;
-        expect_exportable(&self.data_dir, identity.state)?;
+        expect_exportable(&directories.data, identity.state)?;
         let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| match flaw {
-            InspectError::Storage(StorageError::Missing { .. }) if self.log_dir.is_none() => {
+            InspectError::Storage(StorageError::Missing { .. }) if directories.log.is_none() => {
                 let message = format!(
-                    "{} contains no log: if the configuration of the server has a dataLogDir, name it with --log-dir",
-                    self.data_dir.display()
+                    "{} contains no log. {}",
+                    directories.data.display(),
+                    directories.log_advice("--log-dir")
                 );
                 Failure::new(Reason::NotFound, message)
             }
@@ -99,7 +94,7 @@ impl Export {
         if identity.state == DiskState::Joining && state.applied().0 == LogIndex(0) {
             let message = format!(
                 "{} has not received the data of its ensemble yet: use the directory of the last leader",
-                self.data_dir.display()
+                directories.data.display()
             );
             return Err(Failure::new(Reason::NotFound, message));
         }

@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use zke_consensus::{OldSessions, Restoration, import_offline};
 use zke_storage::disk::replace_file;
-use zke_storage::{ArchiveHeader, ArchiveWriter, LogId, RealDisk};
+use zke_storage::{ArchiveHeader, ArchiveWriter, LogId};
 use zke_tree::{EnsembleId, MemberId, State, StateBuilder, StoredNode, is_session_id};
 use zke_wire::{SessionId, Zxid};
 use zke_zookeeper_files::{DataTree, Position, Progress, Restored, session_password};
 
 use super::ReportTo;
 use super::blank_member::{ArchiveParams, BlankMember, Chunks};
+use super::directories::{Directories, member_name};
 use super::report::{Failure, Outcome, Reason, Report, ZooKeeper, storage};
 use super::restore::because;
 use super::source::{Files, Source};
-use super::target::{expect_empty, is_same};
 use crate::config::LOG_SEGMENT_BYTES;
-use crate::membership::{ALONE_NAME, random_ensemble_id};
+use crate::membership::random_ensemble_id;
 
 /// Bytes that are encoded before they are sent.
 const STEP_BYTES: usize = 256 << 10;
@@ -37,16 +37,16 @@ pub struct Import {
     #[arg(
         long,
         value_name = "DIR",
-        required_unless_present = "ensemble_id",
-        conflicts_with_all = ["member", "socket", "ensemble_id"]
+        required_unless_present_any = ["ensemble_id", "config"],
+        conflicts_with_all = ["member", "socket", "config", "ensemble_id"]
     )]
     data_dir: Option<PathBuf>,
     /// Write the new server's log to this empty directory, if its configuration has a dataLogDir
-    #[arg(long, value_name = "DIR", requires = "data_dir")]
+    #[arg(long, value_name = "DIR", requires = "data_dir", conflicts_with = "config")]
     log_dir: Option<PathBuf>,
     /// The number of the new server in a zoo.cfg with server.N lines. The other servers start with empty directories and
-    /// receive the data from it. Without this option, the server runs alone
-    #[arg(long, value_name = "N", requires = "data_dir")]
+    /// receive the data from it. With --config, the default is the file myid. Otherwise the server runs alone
+    #[arg(long, value_name = "N", conflicts_with = "ensemble_id")]
     myid: Option<u64>,
     /// If files are damaged, use their newest intact state, without later changes. With a ZXID: only if that state ends
     /// with this transaction
@@ -80,56 +80,45 @@ pub(super) fn parse_zxid(text: &str) -> Result<Zxid, String> {
 impl Import {
     pub(super) fn run(&self) -> Outcome<Report> {
         let sources: Vec<&Path> = self.from.iter().flat_map(Source::paths).collect();
-        for (option, target) in [("--data-dir", &self.data_dir), ("--log-dir", &self.log_dir)] {
-            target.as_deref().map_or(Ok(()), |target| expect_empty(option, target, &sources))?;
-        }
+        let named = || {
+            Directories::named(
+                self.member.door.config.as_deref(),
+                self.data_dir.as_deref(),
+                self.log_dir.as_deref(),
+            )
+        };
+        let target = self.member.ensemble_id.is_none().then(named).transpose()?;
+        target.iter().try_for_each(|target| target.expect_empty(&sources))?;
         let directories: Vec<Files> = self.from.iter().map(Source::open).collect::<Outcome<_>>()?;
         let newest = newest(&directories)?;
         let (state, summary) = read(newest, OnLoss::of(self.accept_loss))?;
         // Another server may have accepted a later epoch than the one with the newest data.
         let accepted = directories.iter().map(Files::accepted_epoch).max().unwrap_or_default();
         let epoch_above = u64::try_from(accepted).unwrap_or_default().max(self.member.epoch_above);
-        let place = match &self.data_dir {
-            Some(data_dir) => self.fill_directory(data_dir, state, epoch_above)?,
+        let place = match &target {
+            Some(target) => self.fill_directory(target, state, epoch_above)?,
             None => self.fill_member(state, epoch_above)?,
         };
         Ok(Report::succeeded(format!("{summary} of {} {place}", newest.path().display())))
     }
 
     /// Writes the data directory. Returns a message that says where the data is, and what to do next.
-    fn fill_directory(&self, data_dir: &Path, state: State, epoch_above: u64) -> Outcome<String> {
+    fn fill_directory(&self, target: &Directories, state: State, epoch_above: u64) -> Outcome<String> {
         let asked = Restoration {
             ensemble: random_ensemble_id(),
             address: String::new(),
             epoch_above,
             sessions: OldSessions::Keep,
         };
-        let disk = RealDisk::open(data_dir).map_err(|error| storage(&error))?;
-        let log_disk = match &self.log_dir {
-            Some(log_dir) if !is_same(log_dir, data_dir) => {
-                RealDisk::open(log_dir).map_err(|error| storage(&error))?
-            }
-            _ => disk.clone(),
-        };
+        let myid = if self.myid.is_some() { self.myid } else { target.myid()? };
+        let (disk, log_disk) = target.create()?;
         let fresh = rand::random::<u64>().max(1);
-        let name = self.myid.map_or_else(|| ALONE_NAME.to_owned(), |myid| format!("server.{myid}"));
-        import_offline(&disk, &log_disk, LOG_SEGMENT_BYTES, &name, fresh, asked, state)
+        import_offline(&disk, &log_disk, LOG_SEGMENT_BYTES, &member_name(myid), fresh, asked, state)
             .map_err(|error| because(&error))?;
-        let dir = data_dir.display();
-        let dirs = match &self.log_dir {
-            Some(log_dir) => format!("dataDir={dir} and dataLogDir={}", log_dir.display()),
-            None => format!("dataDir={dir} and without dataLogDir"),
-        };
-        let next = match self.myid {
-            Some(myid) => {
-                replace_file(&disk, "myid", myid.to_string().as_bytes()).map_err(|error| storage(&error))?;
-                format!(
-                    "start server.{myid} with {dirs}, and the others with new directories that contain only myid"
-                )
-            }
-            None => format!("start the server with {dirs}"),
-        };
-        Ok(format!("are in {dir}; {next}"))
+        if let Some(myid) = self.myid {
+            replace_file(&disk, "myid", myid.to_string().as_bytes()).map_err(|error| storage(&error))?;
+        }
+        Ok(format!("are in {}; {}", target.data.display(), target.start_advice(myid)))
     }
 
     fn fill_member(&self, state: State, epoch_above: u64) -> Outcome<String> {

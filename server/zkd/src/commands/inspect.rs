@@ -16,6 +16,8 @@ use zke_storage::{
 };
 use zke_tree::{Command, FollowStep, Proposal, WriteOp};
 
+use super::directories::Directories;
+use super::report::Outcome;
 use crate::existing_data::replay::{InspectError, read_snapshot};
 
 /// Entries are read from the files in pieces of this size.
@@ -24,7 +26,11 @@ const ENTRIES_BYTES: usize = 4 << 20;
 #[derive(Debug, Clone, Args)]
 pub struct Inspect {
     /// The data directory of a stopped server, or a copy of it
-    directory: PathBuf,
+    #[arg(required_unless_present = "config")]
+    directory: Option<PathBuf>,
+    /// Instead of DIRECTORY: the configuration of the server
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["directory", "log"])]
+    config: Option<PathBuf>,
     /// The directory of the server's log, if the configuration has a dataLogDir
     #[arg(long, value_name = "DIRECTORY")]
     log: Option<PathBuf>,
@@ -34,12 +40,16 @@ pub struct Inspect {
 }
 
 impl Inspect {
+    pub(super) fn directories(&self) -> Outcome<Directories> {
+        Directories::named(self.config.as_deref(), self.directory.as_deref(), self.log.as_deref())
+    }
+
     /// Prints the contents of the disk, as far as they can be read.
     ///
     /// # Errors
     /// The first [`InspectError`]. Everything before the error is still printed.
-    pub fn run(&self, out: &mut impl Write) -> Result<(), InspectError> {
-        let disk = ReadOnlyDisk::open(&self.directory)?;
+    pub(super) fn run(&self, directories: &Directories, out: &mut impl Write) -> Result<(), InspectError> {
+        let disk = ReadOnlyDisk::open(&directories.data)?;
         let Some(identity) = Identity::load(&disk)? else {
             let names = disk.list()?;
             if names.iter().any(|name| name.starts_with("log-") || name.starts_with("snapshot-")) {
@@ -56,7 +66,7 @@ impl Inspect {
         }
         let newest = print_snapshots(out, &disk)?;
         print_others(out, &disk)?;
-        let log_disk = match &self.log {
+        let log_disk = match &directories.log {
             Some(directory) => ReadOnlyDisk::open(directory)?,
             None => disk,
         };

@@ -13,7 +13,9 @@ use zke_admin::v1::{StatusRequest, StatusResponse};
 use zke_net::causes::chain;
 use zke_net::local_socket;
 use zke_net::tls::{self, ClientIdentity, TlsError};
+use zke_storage::disk::links;
 
+use super::directories::Directories;
 use super::report::{Failure, Outcome, Reason};
 
 /// Time limit for retrying the connection: a pod may be restarting. After that, the Job itself retries.
@@ -37,27 +39,37 @@ pub struct MemberTarget {
     /// The socket of a server on this machine: admin.sock in its data directory
     #[arg(long, value_name = "FILE", conflicts_with = "member")]
     pub socket: Option<PathBuf>,
+    /// The configuration of a server on this machine, which names its directories and thereby its socket
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["member", "socket"])]
+    pub config: Option<PathBuf>,
 }
 
 impl MemberTarget {
+    /// The socket of the member, if it is on this machine.
+    pub fn socket(&self) -> Outcome<Option<PathBuf>> {
+        let Some(file) = &self.config else { return Ok(self.socket.clone()) };
+        Ok(Some(Directories::of_config(file)?.data.join("admin.sock")))
+    }
+
     /// # Errors
     /// `MemberSilent` if there is no answer for half a minute, or if a different member answers.
     pub async fn open(&self) -> Outcome<AdminClient<Channel>> {
-        match (&self.socket, &self.member, &self.address, &self.tls_dir) {
+        match (&self.socket()?, &self.member, &self.address, &self.tls_dir) {
             (Some(socket), ..) => open_socket(socket).await,
             (None, Some(member), Some(address), Some(tls_dir)) => open_tls(member, address, tls_dir).await,
             _ => Err(Failure::new(
                 Reason::InvalidRequest,
-                "name the member with --socket DIR/admin.sock, or with --member, --address and --tls-dir",
+                "name the member with --config, with --socket DIR/admin.sock, or with --member, --address and --tls-dir",
             )),
         }
     }
 }
 
 async fn open_socket(socket: &Path) -> Outcome<AdminClient<Channel>> {
-    if !socket.exists() {
+    let exists = links::check(socket).and_then(|()| socket.try_exists());
+    if !exists.map_err(|error| Failure::io(format_args!("open {}", socket.display()), &error))? {
         let message = format!(
-            "{} does not exist: use admin.sock in the data directory of the server",
+            "{} does not exist: start the server, or use admin.sock in the data directory of the server",
             socket.display()
         );
         return Err(Failure::new(Reason::NotFound, message));

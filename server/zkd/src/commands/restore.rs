@@ -6,23 +6,22 @@
 //! because others may write to the volume of the file.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
 use zke_backups::{ChecksumMismatch, Location, VerifyingReader};
 use zke_consensus::{AdminError, OldSessions, Restoration, restore_offline};
 use zke_net::causes::chain;
-use zke_storage::RealDisk;
 
 use super::ReportTo;
 use super::blank_member::{ArchiveParams, BlankMember};
+use super::directories::{Directories, member_name};
 use super::file::Input;
-use super::report::{Failure, Outcome, Reason, Report, storage};
+use super::report::{Failure, Outcome, Reason, Report};
 use super::subtree::Subtree;
-use super::target::expect_empty;
 use crate::config::LOG_SEGMENT_BYTES;
-use crate::membership::{ALONE_NAME, random_ensemble_id};
+use crate::membership::random_ensemble_id;
 
 #[derive(Debug, Clone, Args)]
 pub struct Restore {
@@ -38,10 +37,13 @@ pub struct Restore {
     #[arg(
         long,
         value_name = "DIR",
-        required_unless_present_any = ["ensemble_id", "path"],
-        conflicts_with_all = ["member", "socket", "ensemble_id"]
+        required_unless_present_any = ["ensemble_id", "path", "config"],
+        conflicts_with_all = ["member", "socket", "config", "ensemble_id"]
     )]
     data_dir: Option<PathBuf>,
+    /// Write the new server's log to this empty directory, if its configuration has a dataLogDir
+    #[arg(long, value_name = "DIR", requires = "data_dir", conflicts_with_all = ["config", "ensemble_id"])]
+    log_dir: Option<PathBuf>,
     #[command(flatten)]
     pub(super) report: ReportTo,
 }
@@ -52,9 +54,9 @@ impl Restore {
             return self.subtree.run(&self.input, &self.file, &self.member);
         }
         let ((), verified) = self.input.read(&self.file, |_| Ok(()))?;
-        let message = match &self.data_dir {
-            Some(data_dir) => self.restore_directory(data_dir, &verified.plain_sha256),
-            None => self.restore_member(&verified.plain_sha256),
+        let message = match self.member.ensemble_id {
+            None => self.restore_directory(&verified.plain_sha256),
+            Some(_) => self.restore_member(&verified.plain_sha256),
         };
         let with_artifact = |mut failure: Box<Failure>| {
             failure.artifact.get_or_insert_with(|| (&verified).into());
@@ -74,13 +76,19 @@ impl Restore {
         self.member.fill(sent, move |out| io::copy(&mut archive, out).map(drop))
     }
 
-    fn restore_directory(&self, data_dir: &Path, sha256: &str) -> Outcome<String> {
+    fn restore_directory(&self, sha256: &str) -> Outcome<String> {
         let source = match &self.file {
             Location::File(path) => Some(path.as_path()),
             Location::Url(_) => None,
         };
-        expect_empty("--data-dir", data_dir, source.as_slice())?;
-        let disk = RealDisk::open(data_dir).map_err(|error| storage(&error))?;
+        let directories = Directories::named(
+            self.member.door.config.as_deref(),
+            self.data_dir.as_deref(),
+            self.log_dir.as_deref(),
+        )?;
+        directories.expect_empty(source.as_slice())?;
+        let myid = directories.myid()?;
+        let (disk, log_disk) = directories.create()?;
         let asked = Restoration {
             ensemble: random_ensemble_id(),
             address: String::new(),
@@ -89,9 +97,9 @@ impl Restore {
         };
         let archive = VerifyingReader::new(self.input.open_plain(&self.file)?, sha256);
         let fresh = rand::random::<u64>().max(1);
-        restore_offline(&disk, LOG_SEGMENT_BYTES, ALONE_NAME, fresh, asked, archive)
+        restore_offline(&disk, &log_disk, LOG_SEGMENT_BYTES, &member_name(myid), fresh, asked, archive)
             .map_err(|error| because(&error))?;
-        Ok(format!("start the server with: zkd --data-dir {}", data_dir.display()))
+        Ok(directories.start_advice(myid))
     }
 }
 

@@ -5,9 +5,11 @@ use std::iter::once;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use zke_net::causes::chain;
 use zke_zookeeper_files::{Directory, DirectoryError, Position, Progress, Restored, restore_snapshot_file};
 
 use super::report::{Failure, Outcome, Reason};
+use crate::config::zookeeper_layout;
 
 /// The location of the files of one server.
 #[derive(Debug, Clone)]
@@ -29,6 +31,13 @@ impl FromStr for Source {
 }
 
 impl Source {
+    /// Reads the directories from ZooKeeper's configuration.
+    pub(super) fn of_config(file: &Path) -> Outcome<Source> {
+        let layout =
+            zookeeper_layout(file).map_err(|error| Failure::new(Reason::InvalidRequest, chain(&error)))?;
+        Ok(Source { data: layout.data_dir, log_dir: layout.log_dir })
+    }
+
     pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
         once(self.data.as_path()).chain(self.log_dir.as_deref())
     }

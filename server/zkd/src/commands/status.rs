@@ -14,6 +14,7 @@ use zke_admin::insight::{InsightQuery, Summary};
 use zke_admin::v1::InspectRequest;
 use zke_admin::v1::admin_client::AdminClient;
 use zke_net::local_socket;
+use zke_storage::disk::links;
 
 use crate::admin::ADMIN_SOCKET;
 use crate::config::Arguments;
@@ -43,6 +44,11 @@ pub(super) fn print(answer: Result<String>) -> ExitCode {
 
 /// Returns the answer of a server that accepts writes, or follows ZooKeeper.
 fn ask(arguments: &Arguments) -> Result<String> {
+    if let Some(file) = arguments.config.as_ref().filter(|file| file.is_file())
+        && let Ok(layout) = crate::config::layout(file)
+    {
+        links::check(&layout.data_dir.join("myid")).context("cannot read myid")?;
+    }
     let config = crate::config::load(arguments)?.config;
     let port = config.clients.filter(|_| !config.security.requires_tls);
     let address = port.as_ref().map(|port| {
@@ -76,6 +82,7 @@ fn ask(arguments: &Arguments) -> Result<String> {
 
 /// Asks a server for its state through its admin socket.
 fn inspect(socket: &Path) -> Result<Summary> {
+    links::check(socket)?;
     let asking = async {
         let request = InspectRequest { question: InsightQuery::Summary.word().to_owned() };
         let answer = AdminClient::new(local_socket::connect(socket).await?).inspect(request).await?;

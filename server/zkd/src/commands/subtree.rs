@@ -22,7 +22,7 @@ use super::report::{Artifact, Failure, Outcome, Reason, Report};
 #[derive(Debug, Clone, Args)]
 pub struct Subtree {
     /// Restore only this subtree, into a running ensemble. Missing nodes are created, and nothing is deleted
-    #[arg(long, conflicts_with_all = ["data_dir", "member_id", "pod", "peer_address", "epoch_above"])]
+    #[arg(long, conflicts_with_all = ["data_dir", "log_dir", "member_id", "pod", "peer_address", "epoch_above"])]
     path: Option<String>,
     /// A name for this restore of a subtree. With the same name, an unfinished restore continues, and a finished one
     /// does nothing

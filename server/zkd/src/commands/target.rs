@@ -6,21 +6,25 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::{fs, io};
 
+use zke_storage::disk::links;
+
 use super::report::{Failure, Outcome, Reason};
 
 /// Refuses a directory that is not empty. A missing directory counts as empty. `option` is the one that names it, and
-/// `sources` are the paths that the command reads.
-pub(super) fn expect_empty(option: &str, target: &Path, sources: &[&Path]) -> Outcome<()> {
+/// `sources` are the paths that the command reads. `targets` are all that it writes to, which the caller checks too.
+pub(super) fn expect_empty(option: &str, target: &Path, sources: &[&Path], targets: &[&Path]) -> Outcome<()> {
     let dir = target.display();
     let read = |error: &io::Error| Failure::io(format_args!("read {dir}"), error);
+    links::check(target).map_err(|error| read(&error))?;
     let entries = match fs::read_dir(target) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(|error| read(&error))?,
     };
     for entry in entries {
         let name = entry.map_err(|error| read(&error))?.file_name();
+        let is_target = targets.iter().any(|other| is_same(other, &target.join(&name)));
         // Ignore the entries that the file system, a refused attempt or the set-up of a server has created.
-        if name == "lost+found" || name == "lock" || name == "myid" {
+        if name == "lost+found" || name == "lock" || name == "myid" || is_target {
             continue;
         }
         let content = if sources.iter().any(|source| contains(target, source)) {

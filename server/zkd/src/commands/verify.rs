@@ -1,6 +1,7 @@
 //! `zkd verify`: checks whether an archive can be restored, or the files of ZooKeeper can be imported. It writes nothing.
 
 use std::io::{self, Read as _};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
@@ -16,17 +17,20 @@ use super::{ReportTo, import, source};
 #[derive(Debug, Clone, Args)]
 pub struct Verify {
     /// The archive: a file, s3://BUCKET/PATH or az://CONTAINER/PATH
-    #[arg(required_unless_present = "from")]
+    #[arg(required_unless_present = "zookeeper")]
     file: Option<Location>,
     /// Also load the tree as a restore does, and check its digest. This needs as much memory as a server
     #[arg(long, env = "ZKD_VERIFY_LOAD")]
     load: bool,
     /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one.
     /// Or the file that ZooKeeper's /commands/snapshot wrote
-    #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file")]
+    #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file", group = "zookeeper")]
     from: Option<source::Source>,
+    /// Like --from, for the directories in this configuration of ZooKeeper
+    #[arg(long, value_name = "FILE", conflicts_with = "file", group = "zookeeper")]
+    config: Option<PathBuf>,
     /// Accept damaged files, if their newest intact state ends with this transaction
-    #[arg(long, value_name = "ZXID", require_equals = true, requires = "from", value_parser = import::parse_zxid)]
+    #[arg(long, value_name = "ZXID", require_equals = true, requires = "zookeeper", value_parser = import::parse_zxid)]
     accept_loss: Option<Zxid>,
     #[command(flatten)]
     input: Input,
@@ -36,7 +40,8 @@ pub struct Verify {
 
 impl Verify {
     pub(super) fn run(&self) -> Outcome<Report> {
-        match (&self.file, &self.from) {
+        let configured = self.config.as_deref().map(source::Source::of_config).transpose()?;
+        match (&self.file, self.from.as_ref().or(configured.as_ref())) {
             (Some(file), _) => self.verify(file),
             (None, Some(from)) => import::verify(from, self.accept_loss),
             (None, None) => {

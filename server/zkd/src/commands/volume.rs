@@ -8,16 +8,12 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Component, Path, PathBuf, absolute};
 
 use clap::Args;
-use rustix::fs::{CWD, Mode, OFlags, mkdirat, openat};
+use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
+use zke_storage::disk::links::{self, SEARCH};
+use zke_storage::disk::owner::{self, Owner};
 
 use super::report::{Failure, Outcome, Reason};
-
-/// Opens a folder on the way to a file. On Linux, this needs no permission to read it.
-#[cfg(target_os = "linux")]
-const SEARCH: OFlags = OFlags::PATH;
-#[cfg(not(target_os = "linux"))]
-const SEARCH: OFlags = OFlags::RDONLY;
 
 /// The volume that contains the archives, if others can write to it.
 #[derive(Debug, Clone, Default, Args)]
@@ -35,9 +31,10 @@ pub(super) enum IfMissing {
 }
 
 impl Volume {
-    /// Opens the folder `dir`. Without a volume, the caller has chosen the whole path, so its links are followed.
+    /// Opens the folder `dir`. Without a volume, the caller has chosen the whole path, so it may have [`links`].
     pub(super) fn open_folder(&self, dir: &Path, missing: IfMissing) -> Outcome<File> {
         let Some(root) = &self.root else {
+            links::check(dir).map_err(|error| Failure::io(format_args!("open {}", dir.display()), &error))?;
             return walk(CWD, dir, OFlags::empty(), missing).map_err(|error| failed(dir, missing, error));
         };
         let Some(rest) = below(root, dir) else {
@@ -97,11 +94,8 @@ fn walk(start: BorrowedFd<'_>, path: &Path, links: OFlags, missing: IfMissing) -
     for name in path {
         let next = match openat(&folder, name, flags, Mode::empty()) {
             Err(Errno::NOENT) if missing == IfMissing::Create => {
-                match mkdirat(&folder, name, Mode::RWXU) {
-                    // Without the sync, a power loss could remove the new folder with its archives.
-                    Ok(()) | Err(Errno::EXIST) => sync_folder(&folder)?,
-                    Err(error) => return Err(error),
-                }
+                owner::create_directory_in(&folder, name, Mode::RWXU, Owner::of(&folder))
+                    .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
                 openat(&folder, name, flags, Mode::empty())
             }
             opened => opened,

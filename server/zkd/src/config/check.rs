@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 
 use zke_keys::{self as keys, Effect};
 use zke_net::causes::chain;
+use zke_storage::disk::links;
 
 use super::properties::Property;
 use super::settings::{Origin, flaw_of_key};
 use super::zoo_cfg::{self, Trusted};
 use super::{
-    ConfigError, new_settings, properties, read_dynamic_file, read_myid, read_text, secrecy, start_scripts,
+    Config, ConfigError, new_settings, properties, read_dynamic_file, read_myid, read_text, secrecy,
+    start_scripts,
 };
 
 /// The explanation for a key that needs other lines to have an effect, or that only shares a prefix with a known key.
@@ -20,13 +22,26 @@ const DROPPED: &str = "as in ZooKeeper; to use it, remove the prefix zookeeper."
 const PREFIXED: &str = "zkd uses this key, but ZooKeeper ignores keys in zoo.cfg that begin with zookeeper.";
 
 /// The settings of a file and of its dynamic configuration file, each with its effect.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub struct Report {
     lines: Vec<Line>,
-    /// A problem that belongs to no line.
-    problem: Option<String>,
+    /// The warnings and refusals that belong to no line.
+    findings: Vec<String>,
+    /// The configuration, unless it is refused.
+    pub config: Option<Config>,
     /// Whether a server would start from the file.
     pub starts: bool,
+}
+
+impl Report {
+    pub fn warn(&mut self, warning: &str) {
+        self.findings.push(format!("WARNING: {warning}"));
+    }
+
+    pub fn refuse(&mut self, problem: &str) {
+        self.findings.push(format!("REFUSED: {problem}"));
+        self.starts = false;
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -49,9 +64,9 @@ enum Verdict {
 ///
 /// # Errors
 /// [`ConfigError`] if a file cannot be read.
-pub fn check(file: &Path) -> Result<Report, ConfigError> {
+pub fn check(file: &Path, properties: &[(String, String)]) -> Result<Report, ConfigError> {
     let text = read_text(file)?;
-    let mut settings = new_settings(&[]);
+    let mut settings = new_settings(properties);
     settings.add_file(file, &text);
     let mut stated = stated(file, &text);
     let servers = settings.peek("dynamicConfigFile").map(PathBuf::from);
@@ -64,20 +79,26 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
             stated.extend(self::stated(&servers, &read_text(&servers)?));
         }
         start_scripts::refuse_lost_options(&settings, file, "the configuration file")?;
-        let myid = |dir: &Path| match read_myid(dir) {
-            Err(ConfigError::ReadMyId { source, .. }) if source.kind() != ErrorKind::InvalidData => {
-                Ok(first(&stated))
+        let myid = |dir: &Path| {
+            let path = dir.join("myid");
+            links::check(&path).map_err(|source| ConfigError::Read { path, source })?;
+            match read_myid(dir) {
+                Err(ConfigError::ReadMyId { source, .. }) if source.kind() != ErrorKind::InvalidData => {
+                    Ok(first(&stated))
+                }
+                read => read,
             }
-            read => read,
         };
-        zoo_cfg::config(&mut settings, file, Some("zoo-0"), Trusted::Loopback, myid).map(|_| ())
+        zoo_cfg::config(&mut settings, file, Some("zoo-0"), Trusted::Loopback, myid)
     });
-    let (refused, problem) = match read {
-        Ok(()) => (None, None),
-        Err(ConfigError::Refused { origin, problem }) => (Some((origin, problem)), None),
-        Err(error) => (None, Some(chain(&error))),
+    let (config, refused, problem) = match read {
+        Ok(config) => (Some(config), None, None),
+        Err(ConfigError::Refused { origin: origin @ Origin::Line { .. }, problem }) => {
+            (None, Some((origin, problem)), None)
+        }
+        Err(error) => (None, None, Some(chain(&error))),
     };
-    let starts = refused.is_none() && problem.is_none();
+    let starts = config.is_some();
     let dropped = settings.dropped().to_vec();
     let left = settings.into_left();
     let lines = stated.into_iter().map(|(file, property)| {
@@ -101,7 +122,9 @@ pub fn check(file: &Path) -> Result<Report, ConfigError> {
         let setting = secrecy::shown(&property.key, &property.value);
         Line { place: format!("{}:{}", file.display(), property.line), setting, verdict }
     });
-    Ok(Report { lines: lines.collect(), problem, starts })
+    let mut report = Report { lines: lines.collect(), findings: Vec::new(), config, starts };
+    problem.iter().for_each(|problem| report.refuse(problem));
+    Ok(report)
 }
 
 fn stated(file: &Path, text: &str) -> Vec<(PathBuf, Property)> {
@@ -123,9 +146,7 @@ impl fmt::Display for Report {
                 Verdict::Refused(problem) => writeln!(f, "{place}: REFUSED: {}", problem.escape_debug())?,
             }
         }
-        if let Some(problem) = &self.problem {
-            writeln!(f, "REFUSED: {problem}")?;
-        }
+        self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
         let end = if self.starts {
             "a server can start with this file"
         } else {

@@ -224,7 +224,7 @@ fn checked(text: &str) -> (bool, String) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("zoo.cfg");
     fs::write(&file, text).expect("a file");
-    let report = check(&file).expect("a file that can be read");
+    let report = check(&file, &[]).expect("a file that can be read");
     (report.starts, report.to_string().replace(&format!("{}/", dir.path().display()), ""))
 }
 

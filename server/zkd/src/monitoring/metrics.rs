@@ -13,7 +13,9 @@ use zke_consensus::{MemberStatus, NotServing, Role, Serving};
 use zke_front::endings::Reason;
 use zke_front::telemetry::stats::{Latency, Stats};
 
+use crate::config::Ensemble;
 use crate::daemon::Daemon;
+use crate::files::last_backup;
 use crate::monitoring::figures::{self, ByNamespace, Figure, QUANTILES, Value};
 use crate::monitoring::four_letter;
 use crate::monitoring::view::ServerView;
@@ -35,6 +37,12 @@ pub fn text(
     families.limits(daemon, status);
     daemon.clients.member.follow().iter().for_each(|follow| families.follow(follow));
     families.sessions_ended(stats);
+    // The operator has its own metrics for backups.
+    if !matches!(daemon.config.ensemble, Ensemble::Managed(_)) {
+        let seconds = last_backup::seconds(&daemon.config.data_dir).unwrap_or(0);
+        let help = "Time of the last successful backup from this server, or 0";
+        families.gauge("zkd_last_backup_timestamp_seconds", help, seconds as f64);
+    }
     let slots = daemon.slots.usage();
     families.gauge("zkd_handshakes", "Connections without a first message", slots.unfinished as f64);
     families.counter("zkd_handshakes_closed", "Silent connections closed to make room", slots.evicted);

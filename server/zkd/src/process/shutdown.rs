@@ -41,3 +41,15 @@ pub fn listen(runtime: &Runtime) -> io::Result<CancellationToken> {
     });
     Ok(signalled)
 }
+
+/// Lets a server survive SIGHUP, which log rotation and a closed terminal send.
+pub(crate) fn ignore_hangup(runtime: &Runtime) -> io::Result<()> {
+    let _entered = runtime.enter();
+    let mut hangup = signal(SignalKind::hangup())?;
+    runtime.spawn(async move {
+        while hangup.recv().await.is_some() {
+            tracing::info!("SIGHUP is ignored: certificates and users are reloaded without it, and zoo.cfg needs a restart");
+        }
+    });
+    Ok(())
+}

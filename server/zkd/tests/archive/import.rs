@@ -95,7 +95,7 @@ fn zookeeper_sessions_survive_import_into_zkd_and_export_back() {
 
     let exported = zkd(&["export", "--data-dir", text(&data), "--to", text(&back)]);
     exported.succeeded_without_artifact();
-    assert!(exported.message().ends_with("without dataLogDir"), "{}", exported.message());
+    assert!(exported.message().contains("without dataLogDir"), "{}", exported.message());
     for file in fs::read_dir(back.join("version-2")).unwrap() {
         assert_eq!(file.unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
@@ -293,6 +293,8 @@ fn the_commands_in_the_migration_guide_work() {
     let config = temp.path().join("etc/zookeeper/zoo.cfg");
     fs::create_dir_all(config.parent().unwrap()).unwrap();
     fs::write(&config, "dataDir=/var/lib/zookeeper\nclientPort=2181\ntickTime=2000\n").unwrap();
+    let own = temp.path().join("zkd.cfg");
+    fs::write(&own, format!("dataDir={0}/lib/zkd\ndataLogDir={0}/lib/zkd-log\n", text(temp.path()))).unwrap();
     let page =
         fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/tasks/migrate.md")).unwrap();
     let commands = document::commands(&page);
@@ -300,6 +302,11 @@ fn the_commands_in_the_migration_guide_work() {
     for command in commands {
         let here = command.replace("/var/lib", text(&temp.path().join("lib")));
         let here = here.replace("/etc/zookeeper", text(config.parent().unwrap()));
+        // The stage `hosts` runs the import and the export with sudo and the real users.
+        let here = here
+            .replace("/etc/zkd/zoo.cfg", text(&own))
+            .replace("sudo ", "")
+            .replace("-o zookeeper -g zookeeper", "");
         let programs = Path::new(env!("CARGO_BIN_EXE_zkd")).parent().unwrap();
         let typed = format!("PATH='{}':\"$PATH\"\n{here}", text(programs));
         let output = Command::new("sh").args(["-e", "-c", &typed]).output().unwrap();

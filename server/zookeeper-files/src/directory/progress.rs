@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::Bytes;
+use zke_storage::disk::links;
 
 use super::{DirectoryError, unreadable};
 
@@ -32,7 +33,7 @@ pub(super) fn open_regular(path: &Path) -> io::Result<File> {
             "it is not a regular file: replace it with the file that ZooKeeper wrote",
         ));
     }
-    File::open(path)
+    links::open_file(path)
 }
 
 /// A file that reports its progress while it is read.

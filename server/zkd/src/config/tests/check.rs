@@ -38,7 +38,7 @@ fn a_check_and_a_start_both_refuse_an_option_that_only_a_script_sets() {
         Arguments { config: Some(file.clone()), data_dir: None, properties: vec![], pod_name: None };
     for (line, starts) in [("", false), ("jute.maxbuffer=4096", true)] {
         fs::write(&file, format!("dataDir=/data\nclientPort=2181\n{line}")).expect("a file");
-        let report = check(&file).expect("a file that can be read");
+        let report = check(&file, &[]).expect("a file that can be read");
         assert_eq!((report.starts, crate::config::load(&arguments).is_ok()), (starts, starts), "{report}");
         assert_eq!(report.to_string().contains("java.env sets jute.maxbuffer"), !starts, "{report}");
     }
@@ -118,7 +118,7 @@ fn a_file_may_be_saved_in_any_encoding() {
     ] {
         let text = [before, b"dataDir=/data\n", comment, b"\nclientPort=2181\n"].concat();
         fs::write(&file, text).expect("a file");
-        let report = check(&file).expect("a file that can be read");
+        let report = check(&file, &[]).expect("a file that can be read");
         assert!(report.starts && !report.to_string().contains("UNKNOWN"), "{encoding}: {report}");
     }
 }

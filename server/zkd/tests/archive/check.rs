@@ -1,0 +1,57 @@
+//! `zkd check` with the files that a configuration names.
+
+use std::fs;
+
+use tempfile::TempDir;
+
+use crate::archive::program::{command, text};
+
+const JAAS: &str = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
+    java.security.auth.login.config=FILE";
+
+/// Checks `lines`, in which FILE is a file with this content. Returns whether a server can start, and the report.
+fn check(lines: &str, content: Option<&str>) -> (bool, String) {
+    let dir = TempDir::new().unwrap();
+    let [config, file, data] = ["zoo.cfg", "file", "data"].map(|name| dir.path().join(name));
+    content.iter().for_each(|content| fs::write(&file, content).unwrap());
+    fs::write(
+        &config,
+        format!("dataDir={}\nclientPort=2181\n{}\n", text(&data), lines.replace("FILE", text(&file))),
+    )
+    .unwrap();
+    let output = command(&["check", text(&config)]).output().unwrap();
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+#[test]
+fn a_missing_or_damaged_file_is_refused_unless_it_may_be_on_another_machine() {
+    for lines in [
+        JAAS,
+        "zke.usersFile=FILE",
+        "zke.superDigestFile=FILE",
+        "secureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.type=PEM\nssl.keyStore.location=FILE",
+        "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nsslQuorum=true\nssl.quorum.keyStore.type=PEM\n\
+         ssl.quorum.keyStore.location=FILE\nssl.quorum.trustStore.type=PEM\nssl.quorum.trustStore.location=FILE",
+    ] {
+        for content in [None, Some("damaged")] {
+            let (starts, report) = check(lines, content);
+            assert!(!starts && report.contains("\nREFUSED: "), "{report}");
+        }
+        let (starts, report) = check(&lines.replace("FILE", "FILE/elsewhere"), None);
+        assert!(starts && report.contains("on the server's machine"), "{report}");
+    }
+    let (_, report) = check("zke.follow=127.0.0.1:1\nzke.follow.user=a\nzke.follow.passwordPath=FILE", None);
+    assert!(report.contains("WARNING: the server cannot follow"), "{report}");
+}
+
+#[test]
+fn a_password_in_single_quotes_is_reported_and_not_shown() {
+    for (password, expected) in
+        [("'hunter2'", (true, true)), ("'my hunter2'", (false, true)), ("\"'hunter2'\"", (true, false))]
+    {
+        let (starts, report) =
+            check(JAAS, Some(&format!("Server {{ DigestLoginModule required user_a={password}; }};")));
+        assert_eq!((starts, report.contains("single quotes")), expected, "{report}");
+        assert!(!report.contains("hunter2"), "{report}");
+    }
+}

@@ -1,0 +1,89 @@
+//! What a server offers to systemd and its administrator: readiness, SIGHUP, a held apply level, and the time of a backup.
+
+use std::os::unix::net::UnixDatagram;
+use std::process::Command;
+use std::time::UNIX_EPOCH;
+
+use rustix::process::Signal;
+use tempfile::TempDir;
+use zke_kit::build::zkd_or;
+use zke_kit::ports::free_ports;
+use zke_kit::server::{self, Server};
+use zke_kit::wait::wait_until;
+use zke_test_client::raw::{self, Raw};
+
+use crate::ensemble::Members;
+use crate::fetch::get;
+use crate::members::LIMIT;
+
+/// Returns a running server, and a function that reads one of its metrics.
+fn with_metrics(dir: &TempDir, settings: &str) -> (Server, impl Fn(&str) -> u64 + use<>) {
+    let port = free_ports(1).unwrap()[0];
+    let settings = format!(
+        "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n{settings}"
+    );
+    let zkd = server::zkd(zkd_or(env!("CARGO_BIN_EXE_zkd")));
+    let mut server = Server::alone(zkd, &dir.path().join("data"), &settings).unwrap();
+    server.start().unwrap();
+    (server, move |name: &str| {
+        let (_, text) = get(([127, 0, 0, 1], port).into(), "/metrics");
+        text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
+    })
+}
+
+#[test]
+fn a_server_is_ready_without_a_quorum_and_survives_sighup() {
+    let (dir, mut members) = (TempDir::new().unwrap(), Members::configure(3, ""));
+    let path = dir.path().join("notify");
+    let systemd = UnixDatagram::bind(&path).unwrap();
+    systemd.set_read_timeout(Some(LIMIT)).unwrap();
+    members[0].launch_in(&[("NOTIFY_SOCKET", path.to_str().unwrap())]).unwrap();
+    let mut message = [0; 64];
+    let length = systemd.recv(&mut message).unwrap();
+    assert_eq!(&message[..length], b"READY=1");
+    members[0].signal(Signal::HUP).unwrap();
+    members[0].wait_logged("SIGHUP is ignored", 1).unwrap();
+    assert!(members[0].say("srvr").contains("not currently serving"));
+}
+
+#[test]
+fn the_apply_level_stays_until_its_setting_is_removed() {
+    let dir = TempDir::new().unwrap();
+    let (mut server, metric) = with_metrics(&dir, "zke.maxApplyLevel=5");
+    // A leader proposes the levels before it serves, so this write follows them.
+    Raw::connect(server.address).0.call(raw::create("/kept", "", 0)).unwrap();
+    assert_eq!(metric("zkd_apply_level"), 5);
+    server.shut_down().unwrap();
+
+    // This debug build acts as the older version.
+    server.command = server::zkd(env!("CARGO_BIN_EXE_zkd"));
+    server.launch_in(&[("ZKE_APPLY_LEVEL", "5")]).unwrap();
+    server.wait_serving().unwrap();
+    Raw::connect(server.address).0.call(raw::get("/kept")).unwrap();
+    server.shut_down().unwrap();
+
+    server.edit(|text| text.replace("zke.maxApplyLevel=5", "")).unwrap();
+    server.start().unwrap();
+    wait_until("the level rises", LIMIT, || metric("zkd_apply_level") == metric("zkd_newest_apply_level"))
+        .unwrap();
+}
+
+#[test]
+fn only_a_stored_backup_sets_the_metric_and_a_restart_keeps_it() {
+    let dir = TempDir::new().unwrap();
+    let (mut server, metric) = with_metrics(&dir, "");
+    let back_up = |to| {
+        let mut zkd = Command::new(&server.command[0]);
+        zkd.args(["backup", "--name", "a", "--config"]).arg(server.config());
+        zkd.arg("--to").arg(to).output().unwrap().status.success()
+    };
+    assert!(!back_up(server.config()));
+    assert_eq!(metric("zkd_last_backup_timestamp_seconds"), 0);
+    let now = || UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let before = now();
+    assert!(back_up(dir.path().join("backups")));
+    let during = before..=now();
+    server.kill().unwrap();
+    server.start().unwrap();
+    assert!(during.contains(&metric("zkd_last_backup_timestamp_seconds")));
+}
