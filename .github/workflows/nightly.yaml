@@ -45,6 +45,7 @@ jobs:
         - gaps
         - pod-bench
         - disks
+        - hosts
         - release
         - tools
     runs-on: ubuntu-24.04

@@ -1,4 +1,5 @@
 //! The tests of the command line.
 
+mod hosts;
 mod take_over;
 mod zke;

@@ -47,7 +47,7 @@ enum Command {
     Lint,
     /// Build the images of the server and the operator into target/image, without Docker.
     Image(image::Options),
-    /// Make all files of a release: images for amd64 and arm64, charts, the command line; see
+    /// Make all files of a release: images for amd64 and arm64, charts, packages, the command line; see
     /// docs/internals/release.md.
     Release(release::Options),
     /// Push the files of a release to a registry, and to GitHub.

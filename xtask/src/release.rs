@@ -4,6 +4,7 @@
 
 mod krew;
 pub mod manifest;
+mod packages;
 pub mod publish;
 mod sbom;
 
@@ -16,6 +17,7 @@ use zke_e2e::image::{Archive, Image};
 use zke_e2e::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::document::section;
+use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
@@ -67,6 +69,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     pack_charts(checkout, folder, progress)?;
     manifest::write(checkout, REGISTRY, folder, progress)?;
     let for_macos = options.macos.as_ref().map_or(Ok(Vec::new()), |macos| built_on_a_mac(checkout, macos))?;
+    install_programs(&packages::NEEDS, progress)?;
     let builds = build(checkout, options, progress)?;
     progress.step("pack the images", |_| pack_images(&builds, folder))?;
     if options.kerberos {
@@ -75,6 +78,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     progress.step("pack the command line", |_| {
         krew::pack(checkout, &[("linux", &builds), ("darwin", &for_macos)], folder)
     })?;
+    progress.step("pack the packages", |_| packages::pack(checkout, &builds, folder))?;
     let sums = Program::new("sh").directory(folder).args(["-c", "sha256sum -- *"]).output()?;
     write(&folder.join("SHA256SUMS"), &sums)?;
 

@@ -64,6 +64,19 @@ fn a_release_can_be_pushed_and_pulled_for_both_architectures() -> Result<()> {
             "{chart}"
         );
     }
+    for (architecture, processor) in [("amd64", "x86_64"), ("arm64", "aarch64")] {
+        shell(&format!(
+            "deb=$PWD/zkensemble_{VERSION}_{architecture}.deb rpm=$PWD/zkensemble-{VERSION}-1.{processor}.rpm
+            archive=$PWD/zkensemble-{VERSION}-linux-{architecture}.tar.gz
+            cd $(mktemp -d -p ..)
+            query() {{ rpm --dbpath $PWD/db --query --package \"$@\" $rpm; }}
+            test $(dpkg-deb --field $deb Architecture) = {architecture}; test $(query --qf %{{arch}}) = {processor}
+            query --scripts | grep useradd; query --configfiles | grep /etc/zkd/zoo.cfg
+            dpkg-deb --extract $deb deb; mkdir rpm; rpm2archive - <$rpm | tar -xzC rpm; tar -xf $archive
+            diff -r deb rpm; diff -r deb/usr/bin zkensemble-{VERSION}/bin
+            for program in zkd zke; do cmp deb/usr/bin/$program ../{architecture}/$program; done"
+        ))?;
+    }
     for (architecture, _) in ARCHITECTURES {
         for (program, has, lacks) in [("zkd", "openraft", "kube"), ("zke-operator", "kube", "openraft")] {
             let sbom = shell(&format!(

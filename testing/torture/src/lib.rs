@@ -14,6 +14,7 @@
 pub mod campaign;
 pub mod checked_load;
 pub mod isolation;
+pub mod network;
 pub mod rows;
 pub mod run;
 
@@ -23,7 +24,6 @@ mod ensemble;
 mod judge;
 mod load;
 mod loop_disk;
-mod network;
 mod record;
 mod scene;
 mod wall_clock;

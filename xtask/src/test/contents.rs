@@ -63,7 +63,8 @@ const IGNORED: &[(Stage, &[&str])] = &[
     (Buckets, &["zkd::archive::bucket::", "cli::zke::backups::bucket::"]),
     (Stores, &["zkd::archive::bucket::a_backup_in_azure"]),
     (Migration, &["zkd::archive::zookeeper::", "zkd::archive::beside_zookeeper::"]),
-    (Disks, &["zkd::members::", "zkd::archive::lost_writes::"]),
+    (Disks, &["zkd::members::", "zkd::archive::lost_writes::", "zkd::archive::sudo::"]),
+    (Hosts, &["cli::hosts::"]),
     (Release, &["xtask::release::"]),
     (Tools, &["lib-zke_net::", "lib-zke_kit::", "bin-xtask::"]),
 ];

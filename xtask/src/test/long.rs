@@ -25,7 +25,7 @@ const CLUSTER: &str =
     xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
-pub const STAGES: [Long; 33] = [
+pub const STAGES: [Long; 34] = [
     long(Features, 5, "", "xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
         server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
@@ -111,9 +111,13 @@ pub const STAGES: [Long; 33] = [
         testing/bench/src/ xtask/src/gaps"),
     long(PodBench, 12, "xtask/src/servers", "testing/bench/ xtask/src/bench"),
     long(Disks, 2, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install
-        server/consensus/src/history server/consensus/src/snapshots/continuity server/zkd/tests/archive/lost_writes"),
+        server/consensus/src/history server/consensus/src/snapshots/continuity server/zkd/tests/archive/lost_writes
+        server/zkd/src/commands/directories server/zkd/src/commands/check server/zkd/tests/archive/sudo"),
+    long(Hosts, 8, "server/ client/ cli/src/ testing/torture/ docs/tasks/", "packaging/ cli/tests/hosts
+        server/zkd/src/process/readiness server/zkd/src/commands/directories server/zkd/src/commands/recover
+        docs/tasks/systemd docs/tasks/replace-disk-zoo-cfg docs/tasks/recover docs/tasks/migrate.md"),
     long(Release, 1, "charts/ CHANGELOG", "xtask/src/release xtask/src/image xtask/tests/release xtask/tests/registry
-        docs/internals/release"),
+        docs/internals/release packaging/"),
     long(Tools, 1, "", "xtask/src/test/linters xtask/src/image server/net/src/accepted testing/kit/src/conda"),
 ];
 

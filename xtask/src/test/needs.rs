@@ -116,7 +116,7 @@ impl Machine {
             | Tasks | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos | Dockerfile => {
                 privileges("the local Kubernetes")
             }
-            Torture | PodBench | Disks | Tools => privileges("namespaces and mounts"),
+            Torture | PodBench | Disks | Hosts | Tools => privileges("namespaces and mounts"),
             Buckets | Stores | ClickHouse | Release | Arm64 => {
                 (self.rights < Rights::Install).then(|| "it needs the right to install packages".to_owned())
             }

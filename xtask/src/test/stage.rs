@@ -100,6 +100,8 @@ pub enum Stage {
     PodBench,
     /// Long: inject faults into disks, with file systems in files, and start servers as the manual says.
     Disks,
+    /// Long: install the Debian package on three hosts with systemd, take over from ZooKeeper, and repair them.
+    Hosts,
     /// Long: pack a release, and push it to a registry on this machine.
     Release,
     /// Long: run the unit tests that need root or further programs, such as those of the linters.
@@ -145,7 +147,7 @@ impl Stage {
 
     /// Whether other stages would make the servers of this one miss their leases, or its results wrong.
     pub fn needs_quiet(self) -> bool {
-        matches!(self, Self::ZookeeperTests | Self::Gaps | Self::PodBench)
+        matches!(self, Self::ZookeeperTests | Self::Gaps | Self::PodBench | Self::Hosts)
     }
 
     pub fn use_of_machine(self) -> Use {
@@ -157,8 +159,8 @@ impl Stage {
             | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos | Dockerfile => Use::Kubernetes,
             Seeds => Use::SpareTime,
             Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
-            | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Release
-            | Tools => Use::Servers,
+            | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Hosts
+            | Release | Tools => Use::Servers,
         }
     }
 

@@ -149,6 +149,7 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
         Stage::Migration => migration::run(checkout, &migration::Options::default(), progress),
         Stage::Console => console::run(checkout, console::Task::Test, progress),
         Stage::Gaps => gaps::test(checkout, progress),
+        Stage::Hosts => zke_kit::build::zkd(checkout, progress).and_then(|_| each(1)),
         Stage::Disks => {
             local::prepare(checkout, progress)?;
             each(1)

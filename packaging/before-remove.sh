@@ -1,0 +1,14 @@
+#!/bin/sh
+# Stops the units before a removal, but not before an upgrade. The data, the backups and their user stay.
+set -e
+# dpkg passes the action, and rpm the number of versions that remain.
+case "$1" in
+remove | 0)
+    if [ -d /run/systemd/system ]; then
+        systemctl stop zkd-backup.timer zkd-backup.service zkd.service
+    fi
+    if command -v systemctl >/dev/null; then
+        systemctl disable zkd-backup.timer zkd.service || true
+    fi
+    ;;
+esac
