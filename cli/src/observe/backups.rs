@@ -1,17 +1,14 @@
 //! `backups`: lists the backups in a bucket or a directory, or the ZkBackups. It reads no archive beyond its header.
 
-use std::fs;
-use std::path::Path;
-
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
 use zke_api::ZkBackup;
-use zke_backups::{Access, Archive, ErrorKind, Listed, Location, is_archive, is_encrypted};
+use zke_backups::{Listed, Location, is_encrypted};
 
-use crate::exit::{Exit, sentence};
+use crate::exit::Exit;
 use crate::output::{self, Format, PLAIN, cell, table};
 use crate::reach::ConnectOptions;
 use crate::reach::archive::{blocking, stored};
@@ -47,11 +44,11 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
         Some(location) => {
             let location = location.parse()?;
             let access = asked.bucket.access(place, &location, None).await?;
-            blocking(move || match location {
-                Location::Url(url) => {
-                    Ok(zke_backups::list(&url, &access)?.into_iter().map(of_listed).collect())
-                }
-                Location::File(path) => files(&path, &access),
+            blocking(move || {
+                Ok(zke_backups::list(&location, &access)?
+                    .into_iter()
+                    .map(|it| of_listed(&location, it))
+                    .collect())
             })
             .await?
         }
@@ -82,14 +79,14 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
     format.print(&rows, || table(head, rows.iter().map(cells)))
 }
 
-fn of_listed(listed: Listed) -> Row {
+fn of_listed(location: &Location, listed: Listed) -> Row {
     Row {
         ensemble: listed.ensemble,
         time: Timestamp::from_millisecond(listed.created_ms).unwrap_or_default(),
         size_bytes: Some(listed.size_bytes),
-        zxid: Some(listed.zxid),
-        encrypted: listed.encrypted,
-        url: Some(listed.url.to_string()),
+        zxid: listed.zxid,
+        encrypted: is_encrypted(&listed.path),
+        url: Some(location.join(&listed.path).to_string()),
         ..Row::default()
     }
 }
@@ -108,45 +105,4 @@ fn of_object(backup: &Value) -> Row {
         claim: text("/spec/destination/persistentVolumeClaim/claimName"),
         url: stored(backup).and_then(|archive| archive.url()),
     }
-}
-
-/// Lists the archives at or below a path. It follows no link to a directory, so it cannot loop.
-fn files(path: &Path, access: &Access) -> Result<Vec<Row>> {
-    if path.is_file() {
-        return Ok(vec![of_file(path, access)?]);
-    }
-    let entries = fs::read_dir(path)
-        .map_err(|error| zke_backups::Error::io(format!("list {}", path.display()), &error));
-    let mut rows = Vec::new();
-    for entry in entries? {
-        let entry = entry.with_context(|| format!("cannot list {}", path.display()))?;
-        let path = entry.path();
-        if entry.file_type()?.is_dir() || path.is_file() && is_archive(&path.to_string_lossy()) {
-            match files(&path, access) {
-                Ok(found) => rows.extend(found),
-                Err(error) => output::note(&format!("warning: {}", sentence(&error))),
-            }
-        }
-    }
-    Ok(rows)
-}
-
-fn of_file(file: &Path, access: &Access) -> Result<Row> {
-    let (metadata, url) = (file.metadata()?, file.display().to_string());
-    let (time, zxid) = match Archive::open(&Location::File(file.into()), access) {
-        Ok(archive) => (
-            Timestamp::from_millisecond(archive.header().created_ms)?,
-            Some(archive.header().zxid.to_string()),
-        ),
-        Err(error) if error.kind == ErrorKind::WrongKey => (metadata.modified()?.try_into()?, None),
-        Err(error) => return Err(error.into()),
-    };
-    Ok(Row {
-        time,
-        zxid,
-        size_bytes: Some(metadata.len()),
-        encrypted: is_encrypted(&url),
-        url: Some(url),
-        ..Row::default()
-    })
 }

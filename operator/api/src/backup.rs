@@ -215,6 +215,12 @@ pub struct Artifact {
     pub member_id: String,
     /// Version of the member that created the archive.
     pub server_version: String,
+    /// Number of znodes. Servers up to 0.2.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub znodes: Option<u64>,
+    /// Memory that the tree used in the member. Servers up to 0.2.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
 }
 
 pub(crate) const fn deadline_seconds() -> u32 {

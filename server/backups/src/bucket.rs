@@ -4,15 +4,15 @@ mod client;
 mod failure;
 pub(crate) mod parts;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStoreExt as _};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use self::client::Client;
@@ -21,10 +21,17 @@ use crate::error::{Error, ErrorKind, if_found};
 use crate::location::Url;
 use crate::manifest::Manifest;
 
-/// Maximum number of keys in a listing: hourly backups of more than ten years.
-const KEYS_MAX: usize = 100_000;
+/// Maximum number of files in a listing: archives and manifests of hourly backups for more than ten years.
+pub(crate) const FILES_MAX: usize = 200_000;
 /// Parallel requests for small objects: a thousand manifests then take a few seconds.
 const REQUESTS_AT_A_TIME: usize = 16;
+
+/// The size and the age of an object or a file.
+#[derive(Clone, Copy)]
+pub(crate) struct Stored {
+    pub size_bytes: u64,
+    pub modified_ms: i64,
+}
 
 pub(crate) struct Bucket {
     url: Url,
@@ -75,22 +82,25 @@ impl Bucket {
 
     /// Reads a small object, if it exists. One that is larger than any manifest is returned as empty.
     pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
-        Ok(self.get_each([key.to_owned()].into_iter())?.pop().flatten())
+        self.runtime.block_on(self.read_small(key))
     }
 
-    /// Like [`Bucket::get`], for many objects.
-    pub fn get_each(&self, keys: impl Iterator<Item = String>) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        let requests = stream::iter(keys).map(|key| async move {
-            let read = self.request("read", &key, async |path| {
-                let object = self.client.get(path).await?;
-                if object.meta.size > Manifest::BYTES_MAX as u64 {
-                    return Ok(Vec::new());
-                }
-                Ok(object.bytes().await?.to_vec())
-            });
-            if_found(read.await)
+    /// Like [`Bucket::get`], for many objects. The results have the order of the keys.
+    pub fn get_each(&self, keys: Vec<String>) -> impl Iterator<Item = Result<Option<Vec<u8>>, Error>> {
+        let requests = stream::iter(keys).map(move |key| async move { self.read_small(&key).await });
+        let mut answers = requests.buffered(REQUESTS_AT_A_TIME);
+        std::iter::from_fn(move || self.runtime.block_on(answers.next()))
+    }
+
+    async fn read_small(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
+        let read = self.request("read", key, async |path| {
+            let object = self.client.get(path).await?;
+            if object.meta.size > Manifest::BYTES_MAX as u64 {
+                return Ok(Vec::new());
+            }
+            Ok(object.bytes().await?.to_vec())
         });
-        self.runtime.block_on(requests.buffered(REQUESTS_AT_A_TIME).try_collect())
+        if_found(read.await)
     }
 
     pub fn put(&self, key: &str, bytes: &[u8]) -> Result<(), Error> {
@@ -102,20 +112,29 @@ impl Bucket {
         if_found(self.call("delete", key, async |path| self.client.delete(path).await)).map(drop)
     }
 
-    /// Returns the selected keys at any depth below `folder`.
-    pub fn keys(&self, folder: &str, select: fn(&str) -> bool) -> Result<BTreeSet<String>, Error> {
-        let keys: BTreeSet<String> = self.call("list", folder, async |path| {
-            let keys = self.client.list(Some(path)).map_ok(|object| String::from(object.location));
-            keys.try_filter(|key| std::future::ready(select(key))).take(KEYS_MAX + 1).try_collect().await
+    /// Returns the objects with the selected keys, at any depth below `folder`.
+    pub fn objects(
+        &self,
+        folder: &str,
+        select: impl Fn(&str) -> bool,
+    ) -> Result<BTreeMap<String, Stored>, Error> {
+        let describe = |object: ObjectMeta| {
+            let stored =
+                Stored { size_bytes: object.size, modified_ms: object.last_modified.timestamp_millis() };
+            (String::from(object.location), stored)
+        };
+        let objects: BTreeMap<_, _> = self.call("list", folder, async |path| {
+            let all = self.client.list(Some(path)).map_ok(describe);
+            all.try_filter(|(key, _)| std::future::ready(select(key))).take(FILES_MAX + 1).try_collect().await
         })?;
-        if keys.len() > KEYS_MAX {
+        if objects.len() > FILES_MAX {
             let message = format!(
-                "{} has more than {KEYS_MAX} backups: use a longer prefix",
+                "{} has more than {FILES_MAX} files of backups: use a longer prefix",
                 self.url.with_key(folder)
             );
             return Err(Error::new(ErrorKind::InvalidRequest, message));
         }
-        Ok(keys)
+        Ok(objects)
     }
 
     fn call<T>(

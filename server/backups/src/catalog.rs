@@ -1,53 +1,161 @@
-//! Lists the backups in a bucket. It reads only manifests, so it needs no decryption key.
+//! Lists the backups in a bucket or a folder. It reads their manifests, so it needs no decryption key.
+//!
+//! A listing is complete, or it fails. A file that cannot be read is listed with its flaw, and hides no other backup.
+//! The content of an archive is not checked.
 
-use std::collections::BTreeSet;
+mod in_bucket;
+mod in_folder;
 
+use serde::{Deserialize, Serialize};
+use zke_storage::ArchiveHeader;
+
+pub use self::in_folder::{Links, list_folder};
 use crate::access::Access;
-use crate::bucket::Bucket;
-use crate::error::Error;
-use crate::location::{Url, is_archive, is_encrypted};
-use crate::manifest::Manifest;
+use crate::bucket::Stored;
+use crate::error::{Error, ErrorKind};
+use crate::location::{Location, is_archive, is_ensemble_folder};
+use crate::manifest::{Artifact, Manifest, Purpose, ensemble_in};
 
-/// A backup in a bucket.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A backup, or a file or folder that may be or contain one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Listed {
-    pub url: Url,
+    /// The path of the archive below the listed location: see [`Location::join`].
+    pub path: String,
+    /// The time of the backup. If that is unknown, the time at which the file or folder was last changed.
     pub created_ms: i64,
     pub size_bytes: u64,
-    pub sha256: String,
-    pub ensemble_id: String,
-    pub zxid: String,
-    pub server_version: String,
-    pub encrypted: bool,
-    /// `namespace/name` of the ZkEnsemble, if the archive has a spec.
+    /// `namespace/name` of the ZkEnsemble. Backups of 0.1 and those without the operator have none.
     pub ensemble: Option<String>,
+    /// The id in the manifest, in the archive, or else in the path.
+    #[serde(rename = "ensembleID")]
+    pub ensemble_id: Option<String>,
+    pub zxid: Option<String>,
+    pub purpose: Purpose,
+    /// The description in the manifest. Every backup without a flaw has it.
+    pub artifact: Option<Artifact>,
+    pub flaw: Option<Flaw>,
 }
 
-/// Returns the archives with a manifest at any depth below `prefix`, the oldest first. The URL of an archive selects
-/// only that one.
-pub fn list(prefix: &Url, access: &Access) -> Result<Vec<Listed>, Error> {
-    let bucket = Bucket::open(prefix, access)?;
-    let archives: BTreeSet<String> = if is_archive(&prefix.key) && bucket.has(&prefix.key)? {
-        [prefix.key.clone()].into()
-    } else {
-        bucket.keys(&prefix.key, is_archive)?
-    };
-    let manifests = bucket.get_each(archives.iter().map(|key| format!("{key}{}", Manifest::SUFFIX)))?;
-    let describe = |(key, manifest): (&String, Option<Vec<u8>>)| {
-        let Manifest { artifact, created_ms, ensemble } = Manifest::parse(&manifest?)?;
-        Some(Listed {
-            url: prefix.with_key(key),
+/// The reason why an entry of a listing does not count as a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Flaw {
+    pub kind: FlawKind,
+    /// A clause that follows the path, such as "it has no manifest".
+    pub message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FlawKind {
+    /// The upload still runs or was killed, so the backup was never reported as done.
+    Unfinished,
+    /// The archive may be intact, for example a copy that was made by hand.
+    NoManifest,
+    /// The manifest is malformed, or the archive is missing or does not match it.
+    Damaged,
+    Unreadable,
+}
+
+/// Returns the backups at any depth below `location`, the oldest first. An archive selects only itself.
+///
+/// # Errors
+/// If the bucket or the folder does not exist, or cannot be listed to its end.
+pub fn list(location: &Location, access: &Access) -> Result<Vec<Listed>, Error> {
+    match location {
+        Location::Url(url) => in_bucket::list(url, access),
+        Location::File(path) => in_folder::list_path(path, access),
+    }
+}
+
+impl Listed {
+    pub fn sha256(&self) -> Option<&str> {
+        self.artifact.as_ref().map(|artifact| artifact.sha256.as_str())
+    }
+
+    pub fn flaw_kind(&self) -> Option<FlawKind> {
+        self.flaw.as_ref().map(|flaw| flaw.kind)
+    }
+
+    /// Whether this belongs to another destination, in a folder below the listed one.
+    pub fn is_nested(&self) -> bool {
+        match self.path.split_once('/') {
+            Some((folder, rest)) => !is_ensemble_folder(folder) || rest.contains('/'),
+            None => !(self.path.is_empty() || is_archive(&self.path) || is_ensemble_folder(&self.path)),
+        }
+    }
+
+    /// Describes a file or folder by its name and its age.
+    fn unread(path: &str, stored: Stored) -> Listed {
+        Listed {
+            path: path.to_owned(),
+            created_ms: stored.modified_ms,
+            size_bytes: stored.size_bytes,
+            ensemble: None,
+            ensemble_id: path.rsplit('/').take(2).find(|name| is_ensemble_folder(name)).map(str::to_owned),
+            zxid: None,
+            purpose: Purpose::of_name(path),
+            artifact: None,
+            flaw: None,
+        }
+    }
+
+    fn flawed(self, kind: FlawKind, message: impl Into<String>) -> Listed {
+        Listed { flaw: Some(Flaw { kind, message: message.into() }), ..self }
+    }
+
+    /// Adds the result of reading the manifest. `header` is called only if that does not describe the archive.
+    fn described(
+        mut self,
+        archive: Option<Stored>,
+        manifest: Result<Option<Vec<u8>>, Error>,
+        header: impl FnOnce() -> Result<ArchiveHeader, Error>,
+    ) -> Listed {
+        let (kind, message) = match manifest.map(|bytes| bytes.map(|bytes| Manifest::parse(&bytes))) {
+            Ok(Some(Some(manifest))) => return self.with_manifest(manifest, archive),
+            Ok(Some(None)) => (FlawKind::Damaged, "its manifest is damaged"),
+            Ok(None) => (FlawKind::NoManifest, "it has no manifest"),
+            Err(error) => return self.flawed(FlawKind::Unreadable, error.message),
+        };
+        match header() {
+            Ok(header) => {
+                self.created_ms = header.created_ms;
+                self.ensemble = ensemble_in(&header);
+                self.ensemble_id = Some(header.ensemble.to_string());
+                self.zxid = Some(header.zxid.to_string());
+                self.flawed(kind, message)
+            }
+            Err(error) => match error.kind {
+                ErrorKind::WrongKey => self.flawed(kind, message),
+                ErrorKind::Corrupt => self.flawed(FlawKind::Damaged, error.message),
+                _ => self.flawed(FlawKind::Unreadable, error.message),
+            },
+        }
+    }
+
+    fn with_manifest(self, manifest: Manifest, archive: Option<Stored>) -> Listed {
+        let Manifest { artifact, created_ms, ensemble, purpose } = manifest;
+        let size_bytes = artifact.size_bytes;
+        let listed = Listed {
             created_ms,
-            size_bytes: artifact.size_bytes,
-            sha256: artifact.sha256,
-            ensemble_id: artifact.ensemble_id,
-            zxid: artifact.zxid,
-            server_version: artifact.server_version,
-            encrypted: is_encrypted(key),
+            size_bytes,
             ensemble,
-        })
-    };
-    let mut backups: Vec<_> = archives.iter().zip(manifests).filter_map(describe).collect();
-    backups.sort_by_key(|backup| backup.created_ms);
-    Ok(backups)
+            ensemble_id: Some(artifact.ensemble_id.clone()),
+            zxid: Some(artifact.zxid.clone()),
+            purpose: purpose.unwrap_or(self.purpose),
+            artifact: Some(artifact),
+            ..self
+        };
+        match archive.map(|archive| archive.size_bytes) {
+            Some(found) if found == size_bytes => listed,
+            Some(found) => {
+                listed.flawed(FlawKind::Damaged, format!("it has {found} bytes instead of {size_bytes}"))
+            }
+            None => listed.flawed(FlawKind::Damaged, "only its manifest exists"),
+        }
+    }
+}
+
+fn oldest_first(mut all: Vec<Listed>) -> Vec<Listed> {
+    all.sort_unstable_by(|one, other| (one.created_ms, &one.path).cmp(&(other.created_ms, &other.path)));
+    all
 }

@@ -9,7 +9,7 @@ use zke_storage::archive::EXTENSION;
 use zke_storage::disk::replace_file;
 use zke_storage::{ArchiveHeader, Disk, DiskFile};
 
-use crate::{Archive, Artifact, Checksum, Error, Keys, Manifest, Writer, archive_name};
+use crate::{Archive, Artifact, Checksum, Details, Error, Keys, Manifest, Writer, archive_name};
 
 /// The number of bytes written between two syncs, so that the last fsync does not take as long as the whole backup.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;
@@ -152,11 +152,11 @@ impl<D: Disk> UnverifiedArchive<D> {
     }
 
     /// Verifies and renames the archive, then writes its manifest.
-    pub fn publish(self) -> Result<Artifact, Error> {
+    pub fn publish(self, details: Details) -> Result<Artifact, Error> {
         let UnverifiedArchive { mut guard, folder, name, sha256 } = self;
         let (archive, unfinished) = (folder.archive_name(&name), guard.name.clone().unwrap_or_default());
         let stored = Archive::from_stream(folder.open(&unfinished)?, &unfinished, folder.keys.as_ref())?;
-        let manifest = Manifest::new(&stored.finish(Some(&sha256))?, &archive);
+        let manifest = Manifest::new(&stored.finish(Some(&sha256))?, &archive, details);
         // The manifest of an earlier, corrupt archive must never exist together with the new archive.
         folder.remove_if_there(&manifest_name(&archive))?;
         folder.disk.rename(&unfinished, &archive).map_err(|error| guard.failed("rename", &error))?;
@@ -254,7 +254,7 @@ mod tests {
     fn take(disk: &SimDisk, content: &[u8]) -> Result<Artifact, Error> {
         let mut unfinished = Folder::new(disk.clone()).begin("daily", &header())?;
         unfinished.write(content)?;
-        unfinished.close()?.publish()
+        unfinished.close()?.publish(Details::default())
     }
 
     #[test]
@@ -285,7 +285,7 @@ mod tests {
         };
         let (own, forged) = (write("daily"), write("forged"));
         disk.rename(forged.file(), own.file()).unwrap();
-        assert_eq!(own.publish().unwrap_err().kind, ErrorKind::ChecksumMismatch);
+        assert_eq!(own.publish(Details::default()).unwrap_err().kind, ErrorKind::ChecksumMismatch);
         assert!(disk.list().unwrap().is_empty());
     }
 

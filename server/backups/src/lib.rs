@@ -17,12 +17,12 @@ mod writer;
 
 pub use access::{Access, StoreArgs};
 pub use archive::{Archive, Verified};
-pub use catalog::{Listed, list};
+pub use catalog::{Flaw, FlawKind, Links, Listed, list, list_folder};
 pub use checksum::{Checksum, ChecksumMismatch, Checksummed, VerifyingReader};
 pub use encryption::{Keys, Plaintext};
 pub use error::{Error, ErrorKind};
 pub use folder::{Folder, PartialArchive, UnverifiedArchive, manifest_name};
-pub use location::{Location, Service, Url, archive_name, is_archive, is_encrypted};
-pub use manifest::{Artifact, Manifest};
+pub use location::{Location, Service, Url, archive_name, is_archive, is_encrypted, is_ensemble_folder};
+pub use manifest::{Artifact, Details, Manifest, Purpose};
 pub use upload::{BucketBackup, SWEEP_AGE, Upload};
 pub use writer::Writer;

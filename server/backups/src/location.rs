@@ -84,6 +84,17 @@ impl fmt::Display for Url {
     }
 }
 
+impl Location {
+    /// Returns the location of `path` in this folder. An empty path stands for this location itself.
+    pub fn join(&self, path: &str) -> Location {
+        match self {
+            _ if path.is_empty() => self.clone(),
+            Location::File(folder) => Location::File(folder.join(path)),
+            Location::Url(url) => Location::Url(url.join(path)),
+        }
+    }
+}
+
 impl FromStr for Location {
     type Err = Error;
 
@@ -127,6 +138,11 @@ pub fn archive_name(name: &str, keys: Option<&Keys>) -> String {
 pub fn is_archive(path: &str) -> bool {
     let plain = path.strip_suffix(ENCRYPTED_SUFFIX).unwrap_or(path);
     plain.rsplit_once('.').is_some_and(|(_, extension)| extension == EXTENSION)
+}
+
+/// Whether a name is the id of an ensemble, and thus that of its folder at a destination.
+pub fn is_ensemble_folder(name: &str) -> bool {
+    name.len() == 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
 /// Whether an [`archive_name`] is that of an encrypted backup.

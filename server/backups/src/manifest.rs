@@ -1,7 +1,9 @@
 //! The JSON that describes an archive in reports, and in the manifest beside the archive. It is never encrypted.
 
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use zke_storage::ArchiveHeader;
 
 use crate::archive::Verified;
 
@@ -23,6 +25,37 @@ pub struct Artifact {
     #[serde(rename = "memberID")]
     pub member_id: String,
     pub server_version: String,
+    /// The number of znodes, as `mntr` counts them. Only a backup of a server after 0.2.0 has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub znodes: Option<u64>,
+    /// The memory that the tree used in the member. It is known if `znodes` is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+}
+
+/// The reason why a backup was made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+pub enum Purpose {
+    Regular,
+    /// The data that a restore has replaced
+    Safety,
+    /// The data of a member whose history conflicts with the leader's.
+    #[value(skip)]
+    LostWrites,
+    /// A purpose of a newer version.
+    #[serde(other)]
+    #[value(skip)]
+    Unknown,
+}
+
+/// The facts for a manifest that the header of an archive does not have.
+#[derive(Debug, Clone, Default)]
+pub struct Details {
+    /// `namespace/name` of the ZkEnsemble. The default is the one in the spec of the archive.
+    pub ensemble: Option<String>,
+    pub purpose: Option<Purpose>,
+    pub znodes: Option<u64>,
+    pub memory_bytes: Option<u64>,
 }
 
 /// The record that an archive was read back. An archive without it is not a backup.
@@ -32,9 +65,12 @@ pub struct Manifest {
     #[serde(flatten)]
     pub artifact: Artifact,
     pub created_ms: i64,
-    /// `namespace/name` of the ZkEnsemble, if the archive has a spec.
+    /// `namespace/name` of the ZkEnsemble, if the operator has made the backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ensemble: Option<String>,
+    /// Absent if the server or the operator was of 0.2.0 or earlier: see [`Purpose::of_name`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub purpose: Option<Purpose>,
 }
 
 impl From<&Verified> for Artifact {
@@ -51,6 +87,8 @@ impl From<&Verified> for Artifact {
             ensemble_id: header.ensemble.to_string(),
             member_id: header.member.to_string(),
             server_version: header.server_version.clone(),
+            znodes: None,
+            memory_bytes: None,
         }
     }
 }
@@ -62,14 +100,15 @@ impl Manifest {
     pub(crate) const SUFFIX: &str = ".json";
 
     /// Describes the archive with the name `file` in the folder of its ensemble.
-    pub fn new(verified: &Verified, file: &str) -> Manifest {
-        let header = &verified.header;
-        let ensemble = header.spec.as_deref().and_then(|spec| {
-            let spec: Value = serde_json::from_str(spec).ok()?;
-            Some(format!("{}/{}", spec["namespace"].as_str()?, spec["name"].as_str()?))
-        });
-        let artifact = Artifact { path: format!("{}/{file}", header.ensemble), ..verified.into() };
-        Manifest { artifact, created_ms: header.created_ms, ensemble }
+    pub fn new(verified: &Verified, file: &str, details: Details) -> Manifest {
+        let (header, Details { ensemble, purpose, znodes, memory_bytes }) = (&verified.header, details);
+        let path = format!("{}/{file}", header.ensemble);
+        Manifest {
+            artifact: Artifact { path, znodes, memory_bytes, ..verified.into() },
+            created_ms: header.created_ms,
+            ensemble: ensemble.or_else(|| ensemble_in(header)),
+            purpose,
+        }
     }
 
     pub fn parse(bytes: &[u8]) -> Option<Manifest> {
@@ -79,4 +118,23 @@ impl Manifest {
     pub fn to_bytes(&self) -> Vec<u8> {
         json!(self).to_string().into_bytes()
     }
+}
+
+impl Purpose {
+    /// Returns the purpose of an archive whose manifest has none. The operator names the file of a safety backup
+    /// `RESTORE-safety-DIGEST-UID`, with eight hex digits in each of the last two parts.
+    pub fn of_name(path: &str) -> Purpose {
+        let stem = path.trim_end_matches(".age").trim_end_matches(".zks");
+        let is_hex = |part: &str| part.len() == 8 && part.bytes().all(|digit| digit.is_ascii_hexdigit());
+        match stem.rsplitn(4, '-').collect::<Vec<_>>()[..] {
+            [uid, digest, "safety", _] if is_hex(uid) && is_hex(digest) => Purpose::Safety,
+            _ => Purpose::Regular,
+        }
+    }
+}
+
+/// Returns `namespace/name` of the ZkEnsemble, if the archive has a spec.
+pub(crate) fn ensemble_in(header: &ArchiveHeader) -> Option<String> {
+    let spec: Value = serde_json::from_str(header.spec.as_deref()?).ok()?;
+    Some(format!("{}/{}", spec["namespace"].as_str()?, spec["name"].as_str()?))
 }

@@ -20,12 +20,12 @@ use crate::checksum::Checksum;
 use crate::encryption::Keys;
 use crate::error::{Error, ErrorKind, if_found};
 use crate::location::Url;
-use crate::manifest::{Artifact, Manifest};
+use crate::manifest::{Artifact, Details, Manifest};
 use crate::writer::Writer;
 
 /// Age at which unfinished backups are deleted. No Job runs that long.
 pub const SWEEP_AGE: Duration = Duration::from_secs(24 * 3_600);
-const MARKER_SUFFIX: &str = ".tmp";
+pub(crate) const MARKER_SUFFIX: &str = ".tmp";
 
 /// The objects of one backup, which may not exist yet.
 pub struct BucketBackup {
@@ -112,7 +112,7 @@ impl BucketBackup {
     pub fn sweep_folder(&self, now_ms: i64) -> Result<(), Error> {
         let is_old =
             |marker: &Marker| now_ms.saturating_sub(marker.created_ms) > SWEEP_AGE.as_millis() as i64;
-        for key in self.bucket.keys(self.archive.folder(), |key| key.ends_with(MARKER_SUFFIX))? {
+        for key in self.bucket.objects(self.archive.folder(), |key| key.ends_with(MARKER_SUFFIX))?.keys() {
             let archive = self.archive.with_key(key.trim_end_matches(MARKER_SUFFIX));
             let other = BucketBackup { bucket: self.bucket.clone(), archive };
             if let Some(marker) = other.marker()?.filter(is_old) {
@@ -200,7 +200,7 @@ impl Upload<'_> {
     }
 
     /// Completes the archive, reads it back, and writes its manifest.
-    pub fn publish(self) -> Result<Artifact, Error> {
+    pub fn publish(self, details: Details) -> Result<Artifact, Error> {
         let Upload { writer, mut attempt, keys } = self;
         let backup = attempt.backup;
         let key = &backup.archive.key;
@@ -209,7 +209,8 @@ impl Upload<'_> {
         attempt.expect_alone()?;
         parts.complete()?;
         let stored = Archive::from_stream(backup.bucket.download(key)?, &backup.archive.to_string(), keys)?;
-        let manifest = Manifest::new(&stored.finish(Some(&sha256))?, key.rsplit('/').next().unwrap_or(key));
+        let manifest =
+            Manifest::new(&stored.finish(Some(&sha256))?, key.rsplit('/').next().unwrap_or(key), details);
         attempt.expect_alone()?;
         attempt.is_read_back = true;
         backup.write_manifest(&manifest)?;

@@ -148,7 +148,8 @@ impl Snapshots {
         let mut begun = PendingSnapshot::now(replica)?;
         let (meta, zxid) = (from_raft(&begun.meta)?, begun.zxid);
         let (content, content_bytes) = self.files.write_temporary(&meta, &mut |out| begun.next(out))?;
-        Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes })
+        let (znodes, memory_bytes) = (begun.znodes, begun.memory_bytes);
+        Ok(TemporarySnapshot { last: meta.last, zxid, content, content_bytes, znodes, memory_bytes })
     }
 
     /// Deletes older snapshots if the volume is short of room for `bytes`. Call this in [`Snapshots::run`].
@@ -208,6 +209,8 @@ pub(crate) struct TemporarySnapshot {
     pub zxid: Zxid,
     pub content: Box<dyn Read + Send>,
     pub content_bytes: u64,
+    pub znodes: u64,
+    pub memory_bytes: u64,
 }
 
 /// One snapshot on this member's disk.

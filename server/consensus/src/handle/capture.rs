@@ -40,6 +40,9 @@ pub struct Capture {
     pub zxid: Zxid,
     /// The size of the whole content.
     pub content_bytes: u64,
+    /// The number of znodes, and the memory that the state uses.
+    pub znodes: u64,
+    pub memory_bytes: u64,
     pub(crate) content: Box<dyn Read + Send>,
     pub(crate) _turn: OwnedSemaphorePermit,
 }
@@ -122,6 +125,8 @@ impl Archives {
             term: Term(captured.last.term),
             zxid: captured.zxid,
             content_bytes: captured.content_bytes,
+            znodes: captured.znodes,
+            memory_bytes: captured.memory_bytes,
             content: captured.content,
             _turn: turn,
         })

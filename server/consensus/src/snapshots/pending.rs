@@ -17,6 +17,8 @@ pub(super) struct PendingSnapshot<'a> {
     check: SnapshotCheck,
     pub meta: RaftSnapshotMeta,
     pub zxid: Zxid,
+    pub znodes: u64,
+    pub memory_bytes: u64,
 }
 
 impl<'a> PendingSnapshot<'a> {
@@ -31,11 +33,12 @@ impl<'a> PendingSnapshot<'a> {
             return Err(io::Error::other("nothing is applied yet: there is nothing to take a snapshot of"));
         };
         let meta = RaftSnapshotMeta { last_log_id: Some(last), last_membership };
+        let (znodes, memory_bytes) = (state.node_count() as u64, state.memory_bytes());
         let (mut snapshot, zxid) = (state.snapshot_begin(), state.last_zxid());
         drop(state);
         let parents = iter::from_fn(|| replica.state().read().snapshot_parents(&mut snapshot, STEP_BYTES));
         let check = SnapshotCheck::new(parents.flatten());
-        Ok(PendingSnapshot { replica, snapshot, check, meta, zxid })
+        Ok(PendingSnapshot { replica, snapshot, check, meta, zxid, znodes, memory_bytes })
     }
 
     /// Appends the next bytes to `out`. Returns true after the last ones.

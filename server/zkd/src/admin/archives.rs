@@ -67,6 +67,8 @@ fn send_all(
         zxid: u64::try_from(capture.zxid.0).unwrap_or(0),
         server_version: env!("CARGO_PKG_VERSION").to_owned(),
         content_bytes: capture.content_bytes,
+        znodes: capture.znodes,
+        memory_bytes: capture.memory_bytes,
     };
     let mut part = SnapshotPart::Header(header);
     loop {

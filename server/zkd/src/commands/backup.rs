@@ -14,7 +14,8 @@ use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
 use zke_backups::{
-    Access, Artifact, BucketBackup, Folder, Keys, Location, SWEEP_AGE, StoreArgs, Url, archive_name,
+    Access, Artifact, BucketBackup, Details, Folder, Keys, Location, Purpose, SWEEP_AGE, StoreArgs, Url,
+    archive_name,
 };
 use zke_storage::archive::SPEC_BYTES_MAX;
 use zke_storage::{Disk, RealDisk};
@@ -45,6 +46,12 @@ pub struct Backup {
     /// A description of the ensemble to store in the archive. The operator sets it
     #[arg(long, value_name = "JSON", env = "ZKD_BACKUP_SPEC", hide_env_values = true)]
     spec: Option<String>,
+    /// The ZkEnsemble that the backup belongs to [default: the one in --spec]. The operator sets it
+    #[arg(long, value_name = "NAMESPACE/NAME", env = "ZKD_BACKUP_OF")]
+    of: Option<String>,
+    /// The reason for the backup. A safety backup never counts as the latest one
+    #[arg(long, env = "ZKD_BACKUP_PURPOSE")]
+    purpose: Option<Purpose>,
     #[command(flatten)]
     volume: Volume,
     /// Succeed without a new backup if an intact archive has this name, and replace any other file with this name.
@@ -142,6 +149,15 @@ impl Backup {
         Err(Failure::new(Reason::MemberRefused, refusal))
     }
 
+    fn details(&self, stream: &Stream) -> Details {
+        Details {
+            ensemble: self.of.clone().filter(|name| !name.is_empty()),
+            purpose: self.lost_writes.then_some(Purpose::LostWrites).or(self.purpose),
+            znodes: stream.znodes,
+            memory_bytes: stream.memory_bytes,
+        }
+    }
+
     fn write_file(&self, mut member: Member, dir: &Path, keys: Option<Keys>) -> Outcome<Taken> {
         let (folder, handle) = open_folder(&self.volume, dir, &member.ensemble.to_string())?;
         let folder = folder.with_keys(keys);
@@ -159,7 +175,7 @@ impl Backup {
         }
         let written = unfinished.close()?;
         forget_cached(&handle, written.file());
-        Ok(Taken::New(written.publish()?))
+        Ok(Taken::New(written.publish(self.details(&stream))?))
     }
 
     fn upload(&self, mut member: Member, archive: Url, access: &Access) -> Outcome<Taken> {
@@ -176,7 +192,7 @@ impl Backup {
         while let Some(data) = member.runtime.block_on(stream.next())? {
             upload.write(&data)?;
         }
-        let artifact = upload.publish()?;
+        let artifact = upload.publish(self.details(&stream))?;
         if let Err(error) = backup.sweep_folder(stream.header.created_ms) {
             eprintln!("unfinished backups of earlier runs were not deleted: {error}");
         }
@@ -317,7 +333,7 @@ mod tests {
         let header = to_archive(SnapshotHeader { ensemble_id: "ab".repeat(16), ..SnapshotHeader::default() });
         let mut unfinished = folder.begin("daily", &header.unwrap()).unwrap();
         unfinished.write(b"tree").unwrap();
-        unfinished.close().unwrap().publish().unwrap();
+        unfinished.close().unwrap().publish(Details::default()).unwrap();
         assert!(dir.path().join("moved/daily.zks").exists());
 
         fs::create_dir(dir.path().join("e6")).unwrap();

@@ -27,6 +27,9 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Stream {
     pub header: ArchiveHeader,
     pub left_bytes: u64,
+    /// Members of 0.2.0 send neither of these numbers.
+    pub znodes: Option<u64>,
+    pub memory_bytes: Option<u64>,
     chunks: Streaming<SnapshotChunk>,
 }
 
@@ -41,7 +44,8 @@ impl Stream {
             ));
         };
         let left_bytes = header.content_bytes;
-        Ok(Stream { header: to_archive(header)?, left_bytes, chunks })
+        let [znodes, memory_bytes] = [header.znodes, header.memory_bytes].map(|it| (it > 0).then_some(it));
+        Ok(Stream { header: to_archive(header)?, left_bytes, znodes, memory_bytes, chunks })
     }
 
     /// Returns the next part; `None` after everything that was announced has arrived.

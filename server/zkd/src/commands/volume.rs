@@ -12,6 +12,7 @@ use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 use zke_storage::disk::links::{self, SEARCH};
 use zke_storage::disk::owner::{self, Owner};
+use zke_backups::{Access, Links, Listed, Location};
 
 use super::report::{Failure, Outcome, Reason};
 
@@ -48,6 +49,18 @@ impl Volume {
         walk(CWD, root, OFlags::empty(), IfMissing::Fail)
             .and_then(|root| walk(root.as_fd(), &rest, OFlags::NOFOLLOW, missing))
             .map_err(|error| failed(dir, missing, error))
+    }
+
+    /// Lists the backups at a destination. A missing folder on the volume has none, because the first backup creates it.
+    pub(super) fn list(&self, location: &Location, access: &Access) -> Outcome<Vec<Listed>> {
+        let (Location::File(dir), Some(root)) = (location, &self.root) else {
+            return Ok(zke_backups::list(location, access)?);
+        };
+        self.open_folder(root, IfMissing::Fail)?;
+        match self.open_folder(dir, IfMissing::Fail) {
+            Err(failure) if failure.reason == Reason::NotFound => Ok(Vec::new()),
+            folder => Ok(zke_backups::list_folder(&folder?, dir, Links::Refuse, access)?),
+        }
     }
 
     /// Opens a file for reading.

@@ -75,8 +75,10 @@ impl Scene {
         text(&path).to_owned()
     }
 
+    /// Returns the backups without a flaw.
     fn list(&self, prefix: &str) -> Vec<Listed> {
-        zke_backups::list(&prefix.parse().unwrap(), &access(&self.store)).unwrap()
+        let all = zke_backups::list(&prefix.parse().unwrap(), &access(&self.store)).unwrap();
+        all.into_iter().filter(|listed| listed.flaw.is_none()).collect()
     }
 }
 
@@ -95,14 +97,16 @@ fn round_trip(scene: &Scene, secret: &str) {
     assert_eq!(run(scene.backup(&to, &[]).arg("--reuse")).succeeded(), artifact);
 
     let [listed] = &scene.list(&scene.store.url(""))[..] else { panic!("one backup must be listed") };
-    let (url, path) = (listed.url.to_string(), artifact["path"].as_str().unwrap());
+    let (url, path) = (scene.store.url(&listed.path), artifact["path"].as_str().unwrap());
     assert_eq!((&url, listed.ensemble.as_deref()), (&format!("{to}/{path}"), Some("apps/prod")));
-    assert_eq!(&scene.list(&url)[0], listed);
+    assert_eq!(scene.list(&url)[0].artifact, listed.artifact);
     let header = Archive::open(&url.parse().unwrap(), &access(&scene.store)).unwrap().header().clone();
     assert_eq!(header.spec.as_deref(), Some(SPEC));
 
     let restored = scene.temp.path().join("restored");
-    scene.zkd(&["restore", &url, "--sha256", &listed.sha256, "--data-dir", text(&restored)], &[]).succeeded();
+    scene
+        .zkd(&["restore", &url, "--sha256", listed.sha256().unwrap(), "--data-dir", text(&restored)], &[])
+        .succeeded();
     let server = serve(&restored);
     assert_eq!(raw::data_of(Raw::connect(server.address).0.call(raw::get("/kept"))).0, "data");
 
@@ -162,7 +166,7 @@ fn age_opens_an_encrypted_backup_and_a_retry_replaces_a_damaged_one() {
     let backup = || run(scene.backup(&to, &[]).args(["--reuse", "--backup-key-file", &public])).succeeded();
     let artifact = backup();
     assert_eq!(backup(), artifact);
-    assert!(scene.list(&to)[0].encrypted);
+    assert!(zke_backups::is_encrypted(&scene.list(&to)[0].path));
 
     let path = artifact["path"].as_str().unwrap();
     let (stored, plain) = (scene.file("stored", ""), scene.file("plain", ""));
@@ -209,5 +213,5 @@ fn a_backup_works_with_a_private_ca_and_the_identity_of_its_pod() {
     run(&mut backup("expired")).failed("AccessDenied", "the identity of this pod");
     run(backup("of-the-pod").env("ZKE_STORE_KEYS_REQUIRED", "true"))
         .failed("AccessDenied", "AWS_ACCESS_KEY_ID");
-    assert_eq!(run(&mut backup("of-the-pod")).succeeded()["sha256"], scene.list(&to)[0].sha256);
+    assert_eq!(run(&mut backup("of-the-pod")).succeeded()["sha256"], scene.list(&to)[0].sha256().unwrap());
 }

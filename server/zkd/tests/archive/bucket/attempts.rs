@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use zke_backups::{BucketBackup, ErrorKind, SWEEP_AGE, Upload};
+use zke_backups::{BucketBackup, Details, ErrorKind, FlawKind, SWEEP_AGE, Upload};
 use zke_kit::stores::Store;
 use zke_storage::{ArchiveHeader, LogId};
 use zke_tree::{EnsembleId, MemberId};
@@ -33,16 +33,18 @@ fn unfinished_attempts_are_deleted_and_never_replace_a_finished_one() {
     let [good, failed, old, recent] = ["e/good.zks", "e/failed.zks", "e/old.zks", "e/recent.zks"].map(open);
 
     let (slow, retry) = (begin(&good, 1), begin(&good, 2));
-    assert!(slow.publish().is_err());
-    let artifact = retry.publish().unwrap();
-    assert_eq!(begin(&good, 3).publish().unwrap_err().kind, ErrorKind::InUse);
+    assert!(slow.publish(Details::default()).is_err());
+    let artifact = retry.publish(Details::default()).unwrap();
+    assert_eq!(begin(&good, 3).publish(Details::default()).unwrap_err().kind, ErrorKind::InUse);
 
     let now_ms = SWEEP_AGE.as_millis() as i64 + 10;
     drop(begin(&failed, now_ms));
     // A killed process runs no destructors.
     mem::forget([begin(&good, 4), begin(&old, 5), begin(&old, 6), begin(&recent, now_ms)]);
     store.s3_request("PUT", "/e/old.zks").args(["--json", "1"]).run().unwrap();
-    assert_eq!(zke_backups::list(&store.url("e").parse().unwrap(), &access(&store)).unwrap().len(), 1);
+    let listed = zke_backups::list(&store.url("e").parse().unwrap(), &access(&store)).unwrap();
+    let flaws: Vec<_> = listed.iter().map(|listed| (&*listed.path, listed.flaw_kind())).collect();
+    assert_eq!(flaws, [("good.zks", None), ("old.zks", Some(FlawKind::Unfinished))]);
     good.sweep_folder(now_ms).unwrap();
     assert_eq!(
         store.s3_keys().unwrap(),

@@ -141,8 +141,8 @@ fn try_seed(scene: &Scene, key: &str, seed: usize) {
     let prefix = format!("seed-{seed}/");
     let to = scene.store.url(&prefix);
     let listed_and_verified = || {
-        scene.list(&to).pop().inspect(|listed| {
-            let arguments = ["verify", "--load", &listed.url.to_string(), "--sha256", &listed.sha256];
+        scene.list(&to).pop().and_then(|listed| listed.artifact).inspect(|listed| {
+            let arguments = ["verify", "--load", &format!("{to}{}", listed.path), "--sha256", &listed.sha256];
             assert_eq!(scene.zkd(&arguments, &variables).succeeded()["zxid"], listed.zxid);
         })
     };
@@ -161,7 +161,7 @@ fn try_seed(scene: &Scene, key: &str, seed: usize) {
     assert_eq!(artifact["sha256"], last.sha256, "a retry with a fault replaced a good backup");
     let left: BTreeSet<_> =
         scene.store.s3_keys().unwrap().into_iter().filter(|key| key.starts_with(&prefix)).collect();
-    assert_eq!(left, [format!("{}.json", last.url.key), last.url.key].into());
+    assert_eq!(left, ["", ".json"].map(|end| format!("{prefix}{}{end}", last.path)).into());
 }
 
 #[test]

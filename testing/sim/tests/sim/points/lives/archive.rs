@@ -1,7 +1,7 @@
 //! Scenarios for archives: a valid one is complete, and the remains of an incomplete one cause no
 //! problems.
 
-use zke_backups::Folder;
+use zke_backups::{Details, Folder};
 use zke_storage::disk::Fault;
 use zke_storage::{ArchiveHeader, LogId, SimDisk};
 use zke_tree::{EnsembleId, MemberId};
@@ -58,7 +58,7 @@ fn take(disk: &SimDisk, content_bytes: usize, told: &mut bool) -> Result<(), Fai
     let mut unfinished = Folder::new(disk.clone()).begin(NAME, &header()).map_err(failed)?;
     unfinished.write(&vec![7; content_bytes]).map_err(failed)?;
     let written = unfinished.close().map_err(failed)?;
-    written.publish().map_err(failed)?;
+    written.publish(Details::default()).map_err(failed)?;
     *told = true;
     Ok(())
 }
