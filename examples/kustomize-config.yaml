@@ -38,10 +38,15 @@ nameReference:
   - {kind: ZkEnsemble, path: spec/tls/client/secretRef/name}
   - {kind: ZkEnsemble, path: spec/tls/internal/caSecretRef/name}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/azure/caSecretRef/name}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/azure/caSecretRef/name}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/azure/credentialsSecretRef/name}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/azure/credentialsSecretRef/name}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/encryption/secretRef/name}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/encryption/secretRef/name}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/s3/caSecretRef/name}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/s3/caSecretRef/name}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/s3/credentialsSecretRef/name}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/s3/credentialsSecretRef/name}
   - {kind: ZkRestore, path: spec/azure/caSecretRef/name}
   - {kind: ZkRestore, path: spec/azure/credentialsSecretRef/name}
   - {kind: ZkRestore, path: spec/encryption/secretRef/name}
@@ -64,6 +69,7 @@ nameReference:
   - {kind: ZkEnsemble, path: spec/bootstrap/import/persistentVolumeClaims/logClaimName}
   - {kind: ZkEnsemble, path: spec/bootstrap/restore/persistentVolumeClaim/claimName}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/persistentVolumeClaim/claimName}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/persistentVolumeClaim/claimName}
   - {kind: ZkRestore, path: spec/persistentVolumeClaim/claimName}
   - {kind: ZkRestore, path: spec/safetyBackup/destination/persistentVolumeClaim/claimName}
 - kind: ServiceAccount
@@ -75,7 +81,9 @@ nameReference:
   - {kind: ZkEnsemble, path: spec/bootstrap/restore/azure/serviceAccountName}
   - {kind: ZkEnsemble, path: spec/bootstrap/restore/s3/serviceAccountName}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/azure/serviceAccountName}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/azure/serviceAccountName}
   - {kind: ZkEnsemble, path: spec/updatePolicy/snapshotDestination/s3/serviceAccountName}
+  - {kind: ZkEnsemble, path: spec/bootstrap/restore/latest/destination/s3/serviceAccountName}
   - {kind: ZkRestore, path: spec/azure/serviceAccountName}
   - {kind: ZkRestore, path: spec/s3/serviceAccountName}
   - {kind: ZkRestore, path: spec/safetyBackup/destination/azure/serviceAccountName}

@@ -1,6 +1,7 @@
 # An ensemble that survives the loss of a zone, with TLS, logins, verified backups in a bucket, and monitoring.
 #
 # It needs nodes in three zones, the Prometheus operator, and the bucket with its Secrets: see docs/tasks/buckets.md.
+# After the loss of the cluster, this file brings the data back: see docs/tasks/restore-latest.md.
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkEnsemble
 metadata:
@@ -35,6 +36,18 @@ spec:
     podMonitor: {enabled: true}
   updatePolicy:
     snapshotBefore: VersionChange
+  # Without volumes, the ensemble starts from its latest backup. Keep this destination equal to that of the schedule.
+  bootstrap:
+    restore:
+      latest:
+        ifNone: StartEmpty
+        destination:
+          s3:
+            bucket: zk-backups
+            region: eu-central-1
+            credentialsSecretRef: {name: bucket-keys}
+          encryption:
+            secretRef: {name: backup-key}
 ---
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkUser

@@ -19,8 +19,6 @@ pub const LABEL: (&str, &str) = ("costCenter", "tests");
 pub const SMALL_MIB: u32 = 256;
 /// The highest memory limit of a container, unless members have a higher one.
 pub const LARGE_MIB: u32 = 2048;
-/// The usual reason for an exception from [`Rule::SmallJob`].
-pub const LOADS_TREE: &str = "a Job that restores or verifies a tree has the resources of a member";
 
 const POLICY: &str = include_str!("rules.yaml");
 /// The name of the policy, which is part of each refusal.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use zke_e2e::backups::{claim, ended, on_claim, why};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::kubectl::condition;
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_kit::process::Running;
 use zke_kit::wait::wait_for;
@@ -58,7 +58,7 @@ fn refused(scenario: &Scenario, name: &str, restore: &Value, expected: &str) -> 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
-    let rules = Rules::for_ensembles(&[3, 3]).except(Rule::SmallJob, LOADS_TREE);
+    let rules = Rules::for_ensembles(&[3, 3]);
     let scenario = Scenario::under("backup", rules)?;
     claim(&scenario, CLAIM, "1Gi")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use zke_e2e::document;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::firewall::Firewall;
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules, SMALL_MIB};
+use zke_e2e::rules::{Rule, Rules, SMALL_MIB};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::document::{blocks, commands, section};
 use zke_kit::ensemble::Ensemble as Servers;
@@ -199,7 +199,9 @@ fn accept_loss(scenario: &Scenario, claim: &str) -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn apache_zookeeper_claims_are_imported_into_an_ensemble() -> Result<()> {
-    let rules = Rules::for_ensembles(&[3, 1]).room_for(3, SMALL_MIB).except(Rule::SmallJob, LOADS_TREE);
+    let rules = Rules::for_ensembles(&[3, 1])
+        .room_for(3, SMALL_MIB)
+        .except(Rule::SmallJob, "the memory of ZooKeeper's tree is unknown before it is loaded");
     let scenario = Scenario::under("import", rules)?;
     scenario.fresh_file("session")?;
     install_chart(&scenario, &write_with_zookeeper(&scenario)?)?;

@@ -4,13 +4,13 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::document::run_commands;
 use zke_e2e::ensemble::{Ensemble, images};
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
 fn an_ensemble_is_created_scaled_updated_backed_up_and_restored() -> Result<()> {
-    let rules = Rules::for_ensembles(&[3, 3]).except(Rule::SmallJob, LOADS_TREE);
+    let rules = Rules::for_ensembles(&[3, 3]);
     let scenario = Scenario::under("main-job", rules)?;
     let run = |command: &str| run_commands(&scenario, &[command.to_owned()]);
     let ensemble = Ensemble::create(&scenario, "quickstart", 1)?;

@@ -13,7 +13,6 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
 use zke_e2e::kubectl::find_condition;
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
 use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
 
@@ -28,7 +27,7 @@ const NAME: &str = "shop";
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn each_fault_fires_its_alerts_and_no_other() -> Result<()> {
     prometheus::install()?;
-    let scenario = Scenario::under("alerts", Rules::default().except(Rule::SmallJob, LOADS_TREE))?;
+    let scenario = Scenario::open("alerts")?;
     let ensemble = monitored_ensemble(&scenario)?;
     let chart = Chart::render(&scenario)?;
     let prometheus =

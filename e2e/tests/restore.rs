@@ -2,7 +2,9 @@
 
 mod benchmark;
 mod buckets;
+mod flux;
 mod in_place;
+mod latest;
 mod reader;
 
 use anyhow::{Result, ensure};

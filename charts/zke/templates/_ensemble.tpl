@@ -88,10 +88,12 @@ persistence.enabled is false, but members need volumes: claims are created, and 
 
 {{- /* Applications must never find an empty tree under the old names. Helm stops here before it deletes any server. */}}
 {{- $namespace := include "zke.namespace" .root }}
+{{- /* The latest backup may not exist, or be older than the present data. */}}
+{{- $namesData := and .own.bootstrap (not ((.own.bootstrap).restore).latest) }}
 {{- $first := print "data-" (include "zke.ensemble" .root) "-0" }}
 {{- $isOurs := dig "metadata" "labels" "zkensemble.dev/name" "" (lookup "v1" "PersistentVolumeClaim" $namespace $first) }}
 {{- $old := $persistence.existingClaim | default (lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" (include "zke.fullname" .root) "-0") | dig "metadata" "name" "") }}
-{{- if and $old (not $isOurs) (or (eq $old $first) (not .own.bootstrap)) }}
+{{- if and $old (not $isOurs) (or (eq $old $first) (not $namesData)) }}
   {{- fail (print "the claim " $old " contains data that the new ensemble would not have. Set ensemble.name and ensemble.spec.bootstrap to import it: see \"Bring the data\" in the chart's README. To begin empty, delete the old claims and remove persistence.existingClaim") }}
 {{- end }}
 {{- $fullname := include "zke.fullname" .root }}
@@ -99,7 +101,7 @@ persistence.enabled is false, but members need volumes: claims are created, and 
 {{- if and $servers (not (dig "metadata" "labels" "zkensemble.dev/name" "" $servers)) }}
   {{- if $isOurs }}
     {{- fail (print "the claim " $first " is from an earlier import, and lacks the later writes to StatefulSet " $fullname ". Delete the claims with the label zkensemble.dev/name=" $isOurs) }}
-  {{- else if not .own.bootstrap }}
+  {{- else if not $namesData }}
     {{- fail (print "the data of StatefulSet " $fullname " would be lost. Save it with `zke export`, and delete the StatefulSet") }}
   {{- end }}
 {{- end }}
@@ -119,7 +121,7 @@ persistence.enabled is false, but members need volumes: claims are created, and 
   {{- if and $owned (not (has $served $owned)) }}{{ $served = first $owned }}{{ end }}
 {{- end }}
 {{- if and $served (ne $served (include "zke.ensemble" .root)) }}
-  {{- if not .own.bootstrap }}
+  {{- if not $namesData }}
     {{- fail (print "the ZkEnsemble " $served " would be replaced by an empty one. Set ensemble.name to " $served) }}
   {{- end }}
   {{- /* `bootstrap` stays in the values after it was used. Only a new `restore` shows that the user wants other data. */}}

@@ -6,7 +6,7 @@ use zke_e2e::backups::claim;
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::network::NODES;
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
 
@@ -120,8 +120,7 @@ fn return_without_operator(scenario: &Scenario, lost: &[Member]) -> Result<()> {
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn writes_that_only_one_volume_has_are_saved_before_it_is_replaced() -> Result<()> {
-    let scenario =
-        Scenario::under("lost-writes", Rules::for_ensembles(&[3]).except(Rule::SmallJob, LOADS_TREE))?;
+    let scenario = Scenario::under("lost-writes", Rules::for_ensembles(&[3]))?;
     claim(&scenario, "zk-backups", "100Mi")?;
     let ensemble = Ensemble::create(&scenario, NAME, 3)?;
     let members = Member::all(&scenario)?;

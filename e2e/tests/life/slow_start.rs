@@ -5,7 +5,7 @@ use serde_json::json;
 use zke_e2e::backups::{claim, ended};
 use zke_e2e::document::run_commands;
 use zke_e2e::ensemble::Ensemble;
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 
 use crate::life::NAME;
@@ -37,8 +37,7 @@ while True:
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn no_container_restarts_while_a_restore_loads_slowly() -> Result<()> {
-    let scenario =
-        Scenario::under("slow-start", Rules::for_ensembles(&[1]).except(Rule::SmallJob, LOADS_TREE))?;
+    let scenario = Scenario::under("slow-start", Rules::for_ensembles(&[1]))?;
     claim(&scenario, "backups", "100Mi")?;
     let ensemble = Ensemble::create(&scenario, NAME, 1)?;
     run_commands(&scenario, &[format!("zke -e {NAME} backup --to backups --name first")])?;

@@ -182,6 +182,8 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
         |bootstrap: &str| upgrade(&format!("ensemble.name=other,ensemble.spec.bootstrap.{bootstrap}"));
     let said = format!("{:?}", rename("import.servers=1"));
     ensure!(said.contains("kafka-zookeeper would be replaced"), "{said}");
+    let said = format!("{:?}", rename("restore.latest.ifNone=StartEmpty"));
+    ensure!(said.contains("would be replaced by an empty one"), "{said}");
     let said = format!("{:?}", rename("restore.backupRef.name=mistyped"));
     ensure!(said.contains("the ZkBackup mistyped does not exist"), "{said}");
     let restore = "restore.persistentVolumeClaim.claimName=vault,ensemble.spec.bootstrap.restore.persistentVolumeClaim.path=a";

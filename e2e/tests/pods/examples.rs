@@ -25,6 +25,6 @@ fn references_in_the_example_for_production_follow_a_name_prefix() -> Result<()>
     let objects = list["items"].as_array().into_iter().flatten();
     let specs: String = objects.map(|object| object["spec"].to_string()).collect();
     assert_eq!(specs.matches(r#""ensembleRef":{"name":"test-main"}"#).count(), 3, "{specs}");
-    ensure!(specs.contains(r#""credentialsSecretRef":{"name":"test-bucket-keys-"#), "{specs}");
+    ensure!(specs.matches(r#""credentialsSecretRef":{"name":"test-bucket-keys-"#).count() == 2, "{specs}");
     Ok(())
 }

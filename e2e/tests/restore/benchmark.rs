@@ -11,7 +11,7 @@ use zke_e2e::clients::shared_libraries;
 use zke_e2e::ensemble::{Ensemble, manifest};
 use zke_e2e::image::Image;
 use zke_e2e::network::HOST;
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_kit::program::Program;
 use zke_kit::stores::{SECRET_KEY, Store};
@@ -33,7 +33,7 @@ fn backup_and_restore() -> Result<()> {
 }
 
 fn measure(binaries: &Path, nodes: u32) -> Result<()> {
-    let rules = Rules::default().member_mib(6144).except(Rule::SmallJob, LOADS_TREE);
+    let rules = Rules::default().member_mib(6144).room_for(1, 2048);
     let scenario = Scenario::under("restore-benchmark", rules)?;
     scenario.cluster.import(&image(binaries)?)?;
     let store = Store::s3_on(HOST)?;

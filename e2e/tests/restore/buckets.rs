@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use zke_e2e::document::{read, run_commands, typed};
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::network::HOST;
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{commands, section};
 use zke_kit::packages::install_programs;
@@ -63,10 +63,7 @@ fn follow(scenario: &Scenario, store: &Store, folder: &Path, page: &str) -> Resu
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_secured_ensemble_is_restored_from_the_bucket_after_its_namespace_was_deleted() -> Result<()> {
-    let (lost, new) = (
-        Scenario::under("lost-namespace", Rules::default().except(Rule::SmallJob, LOADS_TREE))?,
-        Scenario::open("new-namespace")?,
-    );
+    let (lost, new) = (Scenario::open("lost-namespace")?, Scenario::open("new-namespace")?);
     install_age()?;
     let (store, folder) = (Store::s3_on(HOST)?, tempfile::tempdir()?);
     let page = read(&lost, LOST_CLUSTER)?;
@@ -108,7 +105,7 @@ fn a_secured_ensemble_is_restored_from_the_bucket_after_its_namespace_was_delete
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn wrong_keys_and_a_missing_bucket_are_named_and_disturb_no_client() -> Result<()> {
-    let rules = Rules::for_ensembles(&[1]).except(Rule::SmallJob, LOADS_TREE);
+    let rules = Rules::for_ensembles(&[1]);
     let scenario = Scenario::under("wrong-keys", rules)?;
     let store = Store::s3_on(HOST)?;
     let ensemble = Ensemble::create(&scenario, "zk", 1)?;

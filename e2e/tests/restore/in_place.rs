@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use zke_e2e::backups::{claim, on_claim};
 use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, uids};
-use zke_e2e::rules::{LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 
 use crate::restore::reader::Reader;
@@ -33,7 +33,7 @@ fn after_the_accident(scenario: &Scenario, replicas: u32) -> Result<(Ensemble<'_
 }
 
 fn rules(members: u32) -> Rules {
-    Rules::for_ensembles(&[members]).except(Rule::SmallJob, LOADS_TREE)
+    Rules::for_ensembles(&[members])
 }
 
 fn on(claim: &str) -> Value {
@@ -107,7 +107,16 @@ fn a_damaged_archive_or_a_failed_safety_backup_keeps_the_tree_and_its_sessions()
     expect(&scenario, &restore(&scenario, "unsafe", unsafe_)?, "SafetyBackupFailed")?;
     ensemble.wait_until_ready()?;
     zke(&scenario, "create /later x")?;
-    reader.sees_next(&format!("later,{TODAY}")).map(drop)
+    reader.sees_next(&format!("later,{TODAY}"))?;
+
+    // No ZkBackup tells the operator how much memory the tree of a file needs.
+    let mut waived = on("backups");
+    waived["persistentVolumeClaim"]["path"] =
+        scenario.get("zkbackups/yesterday")?["status"]["artifact"]["path"].take();
+    waived["skipSafetyBackup"] = json!(true);
+    let status = expect(&scenario, &restore(&scenario, "waived", waived)?, "Succeeded")?;
+    ensure!(status["safetyBackup"].is_null(), "{status:#}");
+    reader.sees_next(YESTERDAY).map(drop)
 }
 
 #[test]
@@ -133,7 +142,6 @@ fn without_a_majority_the_user_must_accept_the_loss() -> Result<()> {
     scenario.run("delete pvc/data-zk-0 pvc/data-zk-2 pod/zk-0 pod/zk-2 --wait=false")?;
     ensemble.wait_for_reason("Stalled", "DisksLost")?;
     let mut manifest = restore(&scenario, "lost", from("yesterday"))?;
-    manifest["spec"]["minWait"] = json!("0s");
     scenario.apply(&manifest)?;
     scenario.run(r#"wait zkr/lost --timeout=2m --for=jsonpath={.status.conditions[?(@.type=="Ready")].reason}=ConsentMissing"#)?;
     manifest["spec"]["acceptDataLoss"] = json!(true);

@@ -1,4 +1,5 @@
-# Never pruned, because it holds the backups.
+# Never pruned, because it holds the backups. They do not survive the deletion of the namespace, or the loss of the
+# cluster: for that, use the folder zookeeper-bucket instead.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -23,6 +23,9 @@ pub struct StoredArchive {
     /// The user and the groups that wrote the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<JobUser>,
+    /// Memory of the archive's tree, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
 }
 
 impl StoredArchive {
@@ -94,7 +97,7 @@ impl Restore {
             destination.azure = Some(AzureDestination { store: file.store, prefix: None });
             (file.path, file.sha256)
         };
-        Some(StoredArchive { destination, path, sha256, writer: None })
+        Some(StoredArchive { destination, path, sha256, writer: None, memory_bytes: None })
     }
 }
 
@@ -108,6 +111,7 @@ impl ZkBackup {
             path: artifact.path.clone(),
             sha256: Some(artifact.sha256.clone()),
             writer: status.job_user.clone(),
+            memory_bytes: artifact.memory_bytes,
         })
     }
 }

@@ -5,7 +5,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{AzureStore, Encryption, Follow, Image, S3Store, name, store};
+use crate::{AzureStore, Encryption, Follow, Image, Latest, S3Store, name, store};
 
 /// Initial data of a new ensemble. It never overwrites volumes that were retained from an earlier ensemble.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -15,7 +15,7 @@ use crate::{AzureStore, Encryption, Follow, Image, S3Store, name, store};
     .message("an ensemble begins with the data of one source: set one of restore, import and follow"))]
 pub struct Bootstrap {
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restore: Option<Restore>,
+    pub restore: Option<BootstrapRestore>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<Import>,
@@ -24,16 +24,27 @@ pub struct Bootstrap {
     pub follow: Option<Follow>,
 }
 
-/// Archive to restore: a ZkBackup, or a file on a volume claim or in a bucket. Its sessions and their ephemeral nodes
-/// are dropped.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+/// Archive to restore: a ZkBackup, a file on a volume claim or in a bucket, or the latest backup at a destination. Its
+/// sessions and their ephemeral nodes are dropped.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(
-    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)")
-        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure"),
-    validation = Rule::new(format!("!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('{}'))", name::PATTERN))
-        .message("backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"),
+    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.latest)].exists_one(given, given)")
+        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and latest"),
+    validation = backup_name_rule(),
+    validation = Rule::new("!has(self.latest) || !has(self.encryption)")
+        .message("the key of the latest backup is part of its destination: move encryption to latest.destination"),
 )]
+pub struct BootstrapRestore {
+    #[serde(flatten)]
+    pub named: Restore,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<Latest>,
+}
+
+/// One archive: a ZkBackup, or a file on a volume claim or in a bucket.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct Restore {
     /// A ZkBackup in the same namespace that has succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -153,6 +164,36 @@ pub struct ServerClaim {
     #[x_kube(validation = Rule::new("self.matches('^0x[0-9a-f]{1,16}$')")
         .message("acceptLossAfter must be the zxid that the condition Stalled names, for example 0x500000010"))]
     pub accept_loss_after: Option<String>,
+}
+
+/// The rule for each object that contains the fields of a [`Restore`].
+pub(crate) fn backup_name_rule() -> kube::core::Rule {
+    kube::core::Rule::new(format!(
+        "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('{}'))",
+        name::PATTERN
+    ))
+    .message("backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'")
+}
+
+/// The condition that `object`, which is `self` or `oldSelf`, names the latest backup.
+fn names_latest(object: &str) -> String {
+    let field = format!("{object}.spec.bootstrap");
+    format!("has({field}) && has({field}.restore) && has({field}.restore.latest)")
+}
+
+/// The condition that the latest backup was asked for, and none is chosen yet. Members with blank disks may already run.
+pub(crate) fn choice_is_open() -> String {
+    format!("({} && !has(self.status.origin) && !has(self.status.replicas))", names_latest("oldSelf"))
+}
+
+/// The condition that the latest backup is named, and replaces no source that is still being copied or followed.
+pub(crate) fn may_name_latest() -> String {
+    let is_copied = "has(oldSelf.spec.bootstrap.follow) ? has(self.status.follow) && self.status.follow.phase == 'TakenOver' : has(self.status.replicas)";
+    format!(
+        "({} && (!has(oldSelf.spec.bootstrap) || {} || ({is_copied})))",
+        names_latest("self"),
+        names_latest("oldSelf")
+    )
 }
 
 fn sha256(_: &mut SchemaGenerator) -> Schema {

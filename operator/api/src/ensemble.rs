@@ -7,6 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::bootstrap::{choice_is_open, may_name_latest};
 use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
 use crate::storage::{METADATA_STAYS, PREFIX_STAYS, SIZE_GROWS};
 use crate::{
@@ -34,9 +35,9 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
     doc = "An ensemble of replicated servers that speak ZooKeeper's client protocol.",
     validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name becomes part of host names: use at most 40 lower-case letters, digits and '-', starting with a letter"),
-    validation = Rule::new("!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && (has(self.spec.bootstrap.follow) && has(oldSelf.spec.bootstrap.follow) || self.spec.bootstrap == oldSelf.spec.bootstrap)) || !has(self.status) || !has(self.status.ensembleID)")
-        .message("bootstrap cannot change after the ensemble has begun: to restore, create another ZkEnsemble"),
-    validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID) || has(self.status.replicas)")
+    validation = Rule::new(format!("!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && (has(self.spec.bootstrap.follow) && has(oldSelf.spec.bootstrap.follow) || self.spec.bootstrap == oldSelf.spec.bootstrap)) || !has(self.status) || !has(self.status.ensembleID) || {} || has(self.spec.bootstrap.restore) && {}", may_name_latest(), choice_is_open()))
+        .message("bootstrap cannot change after the ensemble has begun, except to restore.latest once it has its data: to restore, create a ZkRestore or another ZkEnsemble"),
+    validation = Rule::new(format!("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.ensembleID) || has(self.status.replicas) || {}", choice_is_open()))
         .message("the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"),
     validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.follow) || self.status.follow.phase == 'TakenOver'")
         .message("the ensemble still follows ZooKeeper: remove bootstrap after zke take-over, or delete this ZkEnsemble"),
@@ -137,7 +138,8 @@ pub struct ZkEnsembleSpec {
     pub resources: Resources,
 
     /// Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
-    /// limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
+    /// limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi. A Job that loads a tree
+    /// gets more memory if that tree needs it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "resources::amounts_schema", extend("maxProperties" = 3))]
     pub job_resources: BTreeMap<String, Quantity>,
@@ -172,8 +174,8 @@ pub struct ZkEnsembleSpec {
     pub monitoring: Monitoring,
 
     /// Initial data of a new ensemble. When absent, the ensemble starts empty. Retained claims are never overwritten:
-    /// claims from this same restore are reused, and any others are refused. Has no effect after the ensemble has
-    /// served clients.
+    /// claims from this same restore are reused, and any others are refused; with restore.latest, all are reused. Has no
+    /// effect after the ensemble has served clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 

@@ -21,6 +21,7 @@ mod follow;
 mod image;
 mod inherited;
 mod label;
+mod latest;
 mod monitoring;
 mod name;
 mod network_policy;
@@ -48,7 +49,8 @@ pub use backup::{
     ZkBackupStatus,
 };
 pub use bootstrap::{
-    ArchiveInAzure, ArchiveInS3, ArchiveOnClaim, Bootstrap, Import, Restore, RestoredImage, ServerClaim,
+    ArchiveInAzure, ArchiveInS3, ArchiveOnClaim, Bootstrap, BootstrapRestore, Import, Restore, RestoredImage,
+    ServerClaim,
 };
 pub use client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
 pub use crd::{crds, render};
@@ -62,6 +64,7 @@ pub use ensemble::{
 pub use extra_config::is_reserved_key;
 pub use follow::{Follow, FollowLogin, FollowStatus, FollowTls};
 pub use image::{DefaultImage, Image, PullPolicy};
+pub use latest::{BackedUpEnsemble, ChosenBackup, IfNone, Latest, Origin, OriginSource};
 pub use monitoring::{Monitoring, PodMonitor};
 pub use network_policy::NetworkPolicy;
 pub use policy::{

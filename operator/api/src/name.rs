@@ -13,6 +13,10 @@ pub(crate) fn of_ensemble(_: &mut SchemaGenerator) -> Schema {
     schema(40, PATTERN, "must be the name of a ZkEnsemble: at most 40 lower-case letters, digits and '-'")
 }
 
+pub(crate) fn of_namespace(_: &mut SchemaGenerator) -> Schema {
+    schema(63, PATTERN, "must be the name of a namespace: at most 63 lower-case letters, digits and '-'")
+}
+
 pub(crate) fn of_claim(_: &mut SchemaGenerator) -> Schema {
     let message = "must be the name of a PersistentVolumeClaim: lower-case letters, digits, '-' and '.'";
     schema(253, DOMAIN, message)

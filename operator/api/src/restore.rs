@@ -5,6 +5,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::bootstrap::backup_name_rule;
 use crate::recovery::min_wait;
 use crate::{Destination, Duration, EnsembleRef, Restore, StoredArchive, name};
 
@@ -26,10 +27,12 @@ use crate::{Destination, Duration, EnsembleRef, Restore, StoredArchive, name};
         .message("overwrite and dryRun apply only to a subtree: set path. Without path, the whole tree is replaced"),
     validation = Rule::new(format!("!has(self.spec.path) || !(has(self.spec.safetyBackup) || {})", is_true("acceptDataLoss")))
         .message("safetyBackup and acceptDataLoss apply only to the whole tree: remove them, or remove path"),
-    validation = Rule::new(format!("has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.safetyBackup) || {}", is_true("acceptDataLoss")))
-        .message("the present data is backed up before it is replaced: set safetyBackup.destination"),
+    validation = Rule::new(format!("has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.safetyBackup) || {} || {}", is_true("acceptDataLoss"), is_true("skipSafetyBackup")))
+        .message("the present data is backed up before it is replaced: set safetyBackup.destination, or skipSafetyBackup"),
+    validation = Rule::new(format!("!{} || !(has(self.spec.path) || has(self.spec.safetyBackup))", is_true("skipSafetyBackup")))
+        .message("skipSafetyBackup omits the backup before a restore of the whole tree: remove it, or remove path and safetyBackup"),
     validation = Rule::new(fixed_fields_are_unchanged())
-        .message("only safetyBackup, acceptDataLoss and minWait can change, and confirmEnsembleID can be added: create another ZkRestore"),
+        .message("only safetyBackup, skipSafetyBackup, acceptDataLoss and minWait can change, and confirmEnsembleID can be added: create another ZkRestore"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Ensemble", type_ = "string", json_path = ".spec.ensembleRef.name"),
@@ -44,6 +47,11 @@ use crate::{Destination, Duration, EnsembleRef, Restore, StoredArchive, name};
     )
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)")
+        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure"),
+    validation = backup_name_rule(),
+)]
 pub struct ZkRestoreSpec {
     pub ensemble_ref: EnsembleRef,
 
@@ -59,11 +67,17 @@ pub struct ZkRestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub safety_backup: Option<SafetyBackup>,
 
+    /// Replaces the present data without a safety backup, so the restore cannot be undone. An ensemble without a
+    /// majority still needs acceptDataLoss.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_safety_backup: bool,
+
     /// Allows a restore without a safety backup if the ensemble has lost its majority.
     #[serde(default)]
     pub accept_data_loss: bool,
 
-    /// Minimum time for which an ensemble without a majority must have been unavailable before it is restored.
+    /// Minimum time for which an ensemble without a majority must have been unavailable before it is restored. It does not
+    /// apply if all lost members answer with blank disks.
     #[serde(default = "min_wait")]
     pub min_wait: Duration,
 

@@ -78,6 +78,9 @@ pub struct ZkEnsembleStatus {
     pub restored_image: Option<crate::RestoredImage>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<crate::Origin>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow: Option<crate::FollowStatus>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,6 +6,7 @@
 pub mod archive;
 pub mod check;
 pub mod destination;
+pub mod memory;
 pub mod objects;
 pub mod obstacle;
 pub mod outcome;

@@ -3,6 +3,7 @@
 
 mod check;
 mod jobs;
+mod measure;
 mod subtree;
 mod verdict;
 mod whole;

@@ -5,8 +5,8 @@ use crate::decide::{kept_replicas, raise_replicas, replicas_for};
 use crate::leaderless::without_leader;
 use crate::replace::due_fault;
 use crate::{
-    Claim, Decision, Desired, Disk, DiskState, Fault, JobState, Observed, Operation, OperationKind, Reason,
-    Step,
+    Claim, Decision, Desired, Disk, DiskState, Fault, IfNone, JobState, Observed, Operation, OperationKind,
+    Reason, Search, Step,
 };
 
 /// The next step of a bootstrap or an adoption.
@@ -41,7 +41,7 @@ pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operatio
 /// they would look valid again after the servers of that data have stopped. No client is accepted while the imported
 /// data may be outdated.
 fn follow_source(observed: &Observed, desired: &Desired, operation: &Operation) -> Option<Decision> {
-    if !desired.restore || observed.initialized || operation.seed.is_none() {
+    if !restores(observed, desired) || observed.initialized || operation.seed.is_none() {
         return None;
     }
     let Some(leader) = observed.leader() else {
@@ -85,7 +85,7 @@ fn replace_claims(observed: &Observed, operation: &Operation) -> Option<Decision
 fn create_ensemble(observed: &Observed, desired: &Desired, operation: &Operation) -> Decision {
     if operation.kind == OperationKind::Bootstrap
         && operation.seed.is_none()
-        && let Some(unproven) = verify_archive(observed, desired)
+        && let Some(unproven) = verify_before_start(observed, desired)
     {
         return unproven;
     }
@@ -143,11 +143,29 @@ fn lower_replicas(observed: &Observed, replicas: u32) -> Option<Decision> {
 }
 
 /// Checks the whole archive before anything is started, so that a refused archive leaves no objects to clean up.
-pub(crate) fn verify_archive(observed: &Observed, desired: &Desired) -> Option<Decision> {
-    if !desired.restore {
-        return None;
-    }
-    match observed.archive_check {
+///
+/// Existing volumes win over the latest backup, and only their members can read them. So these start first, whatever the
+/// state of the destination.
+pub(crate) fn verify_before_start(observed: &Observed, desired: &Desired) -> Option<Decision> {
+    verify_archive(observed, desired).filter(|_| desired.latest.is_none() || observed.claims.is_empty())
+}
+
+/// Whether a Job gives the first voter its data.
+fn restores(observed: &Observed, desired: &Desired) -> bool {
+    desired.restore || desired.latest.is_some() && observed.search != Search::Nothing
+}
+
+/// Returns the next step until the initial data has passed its check, or is known to be empty.
+fn verify_archive(observed: &Observed, desired: &Desired) -> Option<Decision> {
+    let state = match (desired.latest, observed.search) {
+        (None, _) if !desired.restore => return None,
+        (None, _) | (_, Search::Found) => observed.archive_check,
+        (Some(IfNone::StartEmpty), Search::Nothing) => return None,
+        (_, Search::Absent) => JobState::Absent,
+        (_, Search::Running) => JobState::Running,
+        (_, Search::Failed | Search::Nothing) => JobState::Failed,
+    };
+    match state {
         JobState::Absent => Some(Decision::Act(Step::CheckArchive)),
         JobState::Waiting | JobState::Running => Some(Decision::Wait(Reason::ArchivePending)),
         JobState::Failed => Some(Decision::Wait(Reason::ArchiveRefused)),
@@ -176,8 +194,10 @@ fn seed_first_voter(observed: &Observed, desired: &Desired, operation: &Operatio
         return decision;
     }
     match operation.seed {
-        None => Decision::Act(Step::Begin(Operation { seed: Some(seed.member_id), ..operation.clone() })),
-        Some(member_id) if desired.restore => {
+        None => verify_archive(observed, desired).unwrap_or_else(|| {
+            Decision::Act(Step::Begin(Operation { seed: Some(seed.member_id), ..operation.clone() }))
+        }),
+        Some(member_id) if restores(observed, desired) => {
             match observed.restore {
                 // The data may have changed since it was checked, because the servers that wrote it may have run again.
                 JobState::Absent => verify_archive(observed, desired)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::bootstrap::{start, verify_archive};
+use crate::bootstrap::{start, verify_before_start};
 use crate::hibernate::hibernate;
 use crate::recover::{former_majority, recover};
 use crate::replace::with_surge;
@@ -67,7 +67,7 @@ fn choose_identity(observed: &Observed, desired: &Desired) -> Decision {
     let known: BTreeSet<_> = marked(observed).map(|(_, id)| id).collect();
     let mut known = known.into_iter();
     match (known.next(), known.next()) {
-        (None, _) => verify_archive(observed, desired)
+        (None, _) => verify_before_start(observed, desired)
             .unwrap_or_else(|| begin(OperationKind::Bootstrap, desired.replicas, observed.fresh_ensemble_id)),
         (Some(_), None) if desired.restore && !observed.claims.values().any(|claim| claim.restored) => {
             let ordinals = marked(observed).map(|(ordinal, _)| ordinal).collect();

@@ -16,7 +16,9 @@
 //! - a claim is deleted only when the spec asks for it and its disk is out of the committed membership, or when it
 //!   never held data (I7), or when it is replaced: then its volume is kept, unless the spec says otherwise;
 //! - an ensemble without a majority is recovered only with a person's consent, and after the lost members are fenced;
-//! - a restore in place changes no disk before a new id is latched, which needs a safety backup or that consent;
+//! - a restore in place changes no disk before a new id is latched, which needs a safety backup, its waiver, or that
+//!   consent;
+//! - an ensemble that asks for the latest backup begins empty only after a search has proven that there is none;
 //! - it never guesses: if something is not known, it returns a [`Reason`] to wait (I9).
 //!
 //! Requirements for the controller:
@@ -59,8 +61,9 @@ pub use decide::plan;
 pub use fault::{Fault, FaultClocks, LOST_AFTER};
 pub use ids::{EnsembleId, InvalidId, MemberId, Revision};
 pub use observed::{
-    Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, InPlace, JobState, Leader, Log,
-    Member, NodeState, ORDINALS_MAX, Observed, Pod, PodState, Refusal, ReplacePolicy, Resize, RestoreRequest,
+    Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, IfNone, InPlace, JobState,
+    Leader, Log, Member, NodeState, ORDINALS_MAX, Observed, Pod, PodState, Refusal, ReplacePolicy, Resize,
+    RestoreRequest, Search,
 };
 pub use operation::{ClaimMark, Decision, Discard, Operation, OperationKind, Removal, RemovalBy, Step};
 pub use parts::{Outcomes, Part, Stage, Work};

@@ -46,6 +46,9 @@ pub struct Observed {
     /// The revision of pods that the StatefulSet creates now. `None` until the StatefulSet has the wanted template and
     /// its controller has observed it.
     pub update_revision: Option<Revision>,
+    /// The search for the latest backup. The controller records its result together with the first voter, and reports
+    /// that record from then on.
+    pub search: Search,
     /// The state of the Jobs that check the initial data of a new ensemble before anything else is started. Also
     /// `Absent` if servers have run on that data since the check.
     pub archive_check: JobState,
@@ -72,6 +75,26 @@ pub struct Observed {
     /// A user's consent to lose data, so that the ensemble with the present id can be recovered.
     pub consent: Option<Consent>,
     pub in_place: InPlace,
+}
+
+/// The state of the search for the latest backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Search {
+    #[default]
+    Absent,
+    Running,
+    /// The listing is incomplete, or does not show which backup is the latest.
+    Failed,
+    /// A complete listing has no backup.
+    Nothing,
+    Found,
+}
+
+/// The action if there is no latest backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfNone {
+    Fail,
+    StartEmpty,
 }
 
 /// The pods that Kubernetes would refuse to create.
@@ -103,6 +126,8 @@ pub struct InPlace {
 pub struct RestoreRequest {
     /// There is a destination for the safety backup.
     pub can_back_up: bool,
+    /// The user has waived the safety backup.
+    pub skips_backup: bool,
     /// The user accepts the loss of data, and the ensemble has been unavailable for long enough.
     pub accepts_loss: bool,
 }
@@ -279,8 +304,10 @@ pub struct Desired {
     /// Whether to remove all pods and keep all volumes.
     pub hibernate: bool,
     pub budget: bool,
-    /// A new ensemble begins with the data of an archive or of ZooKeeper.
+    /// A new ensemble begins with the data of a named archive or of ZooKeeper.
     pub restore: bool,
+    /// A new ensemble begins with the latest backup, unless its volumes have data.
+    pub latest: Option<IfNone>,
     pub when_scaled: ClaimRetention,
     pub replace: ReplacePolicy,
     /// The reason why healthy members must not restart now, unless a person requests it.

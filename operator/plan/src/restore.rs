@@ -1,7 +1,8 @@
 //! Replaces the data of an existing ensemble with an archive, in two operations.
 //!
-//! `PrepareRestore` stops the members from serving, and then waits for a safety backup. It changes no disk, and ends
-//! with the old data if anything fails. An ensemble without a majority skips it, under the rules of a recovery.
+//! `PrepareRestore` stops the members from serving, and then waits for a safety backup unless the user has waived it. It
+//! changes no disk, and ends with the old data if anything fails. An ensemble without a majority skips it,
+//! under the rules of a recovery.
 //!
 //! `Restore` begins with a new ensemble id, and is never undone. Disks with an earlier id are set aside, one blank disk
 //! gets the archive, and the others join it. Clients are accepted only after this operation has ended, so it can start
@@ -38,7 +39,8 @@ pub(crate) fn begin_restore(
     };
     let replicas = before.replicas.max(leader.voting_replicas());
     let operation = Operation { kind: OperationKind::PrepareRestore, replicas, ..before };
-    (request.can_back_up && leader.serving).then_some(Decision::Act(Step::Begin(operation)))
+    ((request.can_back_up || request.skips_backup) && leader.serving)
+        .then_some(Decision::Act(Step::Begin(operation)))
 }
 
 /// Returns the next step of the latched restore. `None` if another operation is latched.
@@ -82,9 +84,13 @@ fn without_majority(
 
 fn prepare(observed: &Observed, begun: &Operation) -> Decision {
     let in_place = &observed.in_place;
+    let skips_backup = in_place.request.is_some_and(|request| request.skips_backup);
     match (observed.leader().map(|leader| leader.serving), in_place.safety_backup) {
         _ if in_place.request.is_none() => end(observed, begun),
         (Some(false), JobState::Succeeded) => take_new_id(observed, begun.replicas, begun.ensemble_id),
+        (Some(false), _) if skips_backup && !in_place.has_ready_member => {
+            take_new_id(observed, begun.replicas, begun.ensemble_id)
+        }
         (_, backup) if backup == JobState::Failed || in_place.overdue => end(observed, begun),
         (None, _) => raise_replicas(observed, begun.replicas).unwrap_or(Decision::Wait(Reason::NoLeader)),
         (Some(true), JobState::Absent) => Decision::Act(Step::StopServing),

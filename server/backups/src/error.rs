@@ -28,6 +28,8 @@ pub enum ErrorKind {
     /// The archive is intact, but not the expected one.
     ChecksumMismatch,
     NewerFormat,
+    /// A listing does not show which backup is the latest.
+    LatestUnclear,
     /// Another process writes the same backup.
     InUse,
     NoSpace,

@@ -262,6 +262,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         archives.run(turn, move |snapshots| snapshots.make_room(bytes).map_err(failed)).await.map(drop)
     }
 
+    /// Whether the volume has room for two snapshots of this size, and for the log between them.
+    pub fn volume_holds(&self, tree_bytes: u64) -> bool {
+        self.parts.space.shares().hold(tree_bytes)
+    }
+
     /// Captures the current state while clients continue to write. Only one capture runs at a time.
     pub async fn capture(&self) -> Result<Capture, AdminError> {
         let Parts { archives, core, barriers, acceptor, .. } = &*self.parts;

@@ -58,7 +58,7 @@ pub use options::{Configured, Options};
 pub use proposals::proposer::Busy;
 pub use replica::Observer;
 pub use runtime::latest::Latest;
-pub use space::memory_budget::{MeasureMemory, Memory};
+pub use space::memory_budget::{MeasureMemory, Memory, memory_holds, memory_limit_for};
 pub use space::usage::{Medium, Shortage};
 pub use space::volume_budget::volume_bytes_min;
 pub use transport::peer::Refusal;

@@ -11,6 +11,7 @@ mod export;
 mod file;
 mod import;
 mod inspect;
+mod latest;
 mod member;
 mod prune;
 mod reach;
@@ -47,6 +48,8 @@ pub enum Command {
     Backup(backup::Backup),
     /// Read an archive, or the data directory of an Apache ZooKeeper server, from end to end
     Verify(verify::Verify),
+    /// Find the latest backup of a ZkEnsemble in a folder or a bucket
+    Latest(latest::Latest),
     /// Begin a new ensemble with the data of an archive, or put one subtree back into a running ensemble
     Restore(restore::Restore),
     /// Begin a new ensemble with the data directory or a snapshot of an Apache ZooKeeper server. Its clients keep their sessions
@@ -85,6 +88,7 @@ pub fn run(command: Command) -> ExitCode {
     let (report_to, outcome) = match command {
         Command::Backup(backup) => (backup.report.clone(), backup.run()),
         Command::Verify(asked) => (asked.report.clone(), asked.run()),
+        Command::Latest(latest) => (latest.report.clone(), latest.run()),
         Command::Restore(restore) => (restore.report.clone(), restore.run()),
         Command::Import(import) => (import.report.clone(), import.run()),
         Command::Export(export) => (export.report.clone(), export.run()),

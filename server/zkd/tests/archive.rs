@@ -9,6 +9,7 @@ mod encrypted;
 mod import;
 mod in_place;
 mod inspect;
+mod latest;
 mod lost_writes;
 mod managed;
 mod program;

@@ -43,8 +43,13 @@ impl Members {
 
     /// Starts servers with a disk for each, for [`Members::hang_disk`]. Needs root.
     pub fn start_on_own_disks(count: usize, lines: &str) -> Members {
+        // There is room for two log segments and a snapshot.
+        Members::start_on_disks_of(512, count, lines)
+    }
+
+    pub fn start_on_disks_of(mib: u64, count: usize, lines: &str) -> Members {
         let mut members = Members::configure(count, lines);
-        (1..).zip(members.iter_mut()).for_each(|(number, server)| give_disk(server, number));
+        (1..).zip(members.iter_mut()).for_each(|(number, server)| give_disk(server, number, mib));
         members.start_all().unwrap();
         members
     }
@@ -129,13 +134,13 @@ fn shorten(text: &str) -> String {
     text.lines().flat_map(|line| [line.split(":participant").next().unwrap(), "\n"]).collect()
 }
 
-/// Gives a server its own file system, which contains its number and has room for two log segments and a snapshot. Only
-/// the process sees the file system, which is unmounted when the process ends.
-fn give_disk(server: &mut Server, number: usize) {
+/// Gives a server its own file system, which contains its number. Only the process sees the file system,
+/// which is unmounted when the process ends.
+fn give_disk(server: &mut Server, number: usize, mib: u64) {
     let image = server.data().with_extension("img");
     let seed = TempDir::new().unwrap();
     fs::write(seed.path().join("myid"), number.to_string()).unwrap();
-    File::create(&image).unwrap().set_len(512 << 20).unwrap();
+    File::create(&image).unwrap().set_len(mib << 20).unwrap();
     let made = Command::new("mkfs.ext4").args(["-q", "-d"]).arg(seed.path()).arg(&image).status().unwrap();
     assert!(made.success());
     // The shell becomes the server, so its process id is the one to signal.

@@ -12,6 +12,10 @@ use super::stage::Stage::{self, *};
 pub const KILLED_RESTORE: &str =
     "e2e::restore::in_place::a_restore_goes_forward_if_the_operator_is_killed_at_each_step";
 
+/// The only test of GitOps that needs a running cluster instead of an empty one.
+pub const FLUX_REBUILD: &str =
+    "e2e::restore::flux::flux_brings_the_data_back_after_the_namespace_was_deleted";
+
 /// The tests that plain `cargo test` runs.
 const PLAIN: &[(Stage, &[&str])] = &[
     (Seeds, &["sim::random::"]),
@@ -26,7 +30,7 @@ const PLAIN: &[(Stage, &[&str])] = &[
 const IGNORED: &[(Stage, &[&str])] = &[
     (LifeCycle, &["xtask::life_cycle::"]),
     (Install, &["xtask::install::"]),
-    (GitOps, &["xtask::gitops::"]),
+    (GitOps, &["xtask::gitops::", FLUX_REBUILD]),
     (MainJob, &["e2e::main_job::"]),
     // These stop or change the operator or a node, which would disturb other tests. Losing a node also disturbs the
     // ensemble of the quick start, so its tests come first.

@@ -37,8 +37,8 @@ pub const STAGES: [Long; 34] = [
         xtask/tests/life_cycle"),
     long(Install, 5, CLUSTER, "charts/zke-operator/ xtask/src/up/existing xtask/tests/install xtask/tests/registry
         xtask/tests/empty_cluster docs/getting-started/install"),
-    long(GitOps, 28, CLUSTER, "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/
-        e2e/kubernetes/git-server/ docs/tasks/gitops"),
+    long(GitOps, 33, CLUSTER, "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/
+        e2e/kubernetes/git-server/ docs/tasks/gitops e2e/tests/restore/flux"),
     long(Cluster, 15, CLUSTER, "operator/controller/src/runtime e2e/kubernetes/volumes/ e2e/tests/local_cluster
         e2e/tests/quickstart e2e/tests/pods/placement e2e/tests/life/limits e2e/tests/life/replace e2e/tests/operations
         e2e/tests/ensemble"),

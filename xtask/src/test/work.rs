@@ -81,7 +81,9 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
         Stage::GitOps => {
             up::build(checkout, progress)?;
             zke_e2e::go::flux(checkout, progress)?;
-            each(1)
+            let (rebuild, others): (Vec<_>, Vec<_>) =
+                single()?.into_iter().partition(|test| test[0].name == contents::FLUX_REBUILD);
+            programs::run(checkout, &others, 1, progress).and(with_cluster(&rebuild, 1))
         }
         Stage::MainJob
         | Stage::Cluster

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use anyhow::Result;
 use zke_e2e::go;
 use zke_e2e::network::NODES;
-use zke_e2e::rules::{LABEL, LOADS_TREE, Rule, Rules};
+use zke_e2e::rules::{LABEL, Rules};
 use zke_kit::process::{Running, attached};
 use zke_kit::progress::Progress;
 
@@ -48,7 +48,7 @@ impl<'a> Site<'a> {
 
     /// Creates the namespace as a platform team would, and edits the examples to meet its rules.
     fn set_rules(&self) -> Result<()> {
-        let rules = Rules::for_ensembles(&[5]).member_mib(512).except(Rule::SmallJob, LOADS_TREE);
+        let rules = Rules::for_ensembles(&[5]).member_mib(512);
         rules.create_namespace(&self.empty.cluster.kubectl(), "zookeeper")?;
         let labels = labels();
         self.run(&format!(

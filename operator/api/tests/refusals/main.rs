@@ -111,3 +111,38 @@ fn storage_changes_are_unrestricted_only_until_the_ensemble_is_bootstrapped() {
         }
     }
 }
+
+#[test]
+fn the_latest_backup_can_be_named_unless_other_data_is_being_copied() {
+    let on = |claim| json!({"restore": {"latest": {"destination": {"persistentVolumeClaim": {"claimName": claim}}}}});
+    let (latest, moved, none) = (on("a"), on("b"), Value::Null);
+    let (named, follow) =
+        (json!({"restore": {"backupRef": {"name": "a"}}}), json!({"follow": {"servers": ["a"]}}));
+    let (begun, running) = (json!({"ensembleID": "0a"}), json!({"ensembleID": "0a", "replicas": 1}));
+    let chosen = json!({"ensembleID": "0a", "origin": {"source": "Backup"}});
+    let following = |phase| json!({"ensembleID": "0a", "replicas": 1, "follow": {"phase": phase}});
+    let (schemas, validator) = (schemas(), Validator::new());
+    for (before, after, status, accepted) in [
+        (&none, &latest, &running, true),
+        (&named, &latest, &running, true),
+        (&latest, &moved, &running, true),
+        (&latest, &none, &running, true),
+        (&latest, &named, &running, false),
+        (&named, &latest, &begun, false),
+        (&latest, &named, &begun, true),
+        (&latest, &none, &begun, true),
+        (&latest, &moved, &chosen, true),
+        (&latest, &named, &chosen, false),
+        (&latest, &none, &chosen, false),
+        (&follow, &latest, &following("Following"), false),
+        (&follow, &latest, &following("TakenOver"), true),
+    ] {
+        let ensemble = |bootstrap: &Value| {
+            let mut spec = json!({"replicas": 1, "storage": {"size": "1Gi"}, "bootstrap": bootstrap});
+            spec.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+            json!({"metadata": {"name": "zk"}, "spec": spec, "status": status})
+        };
+        let said = validator.validate(&schemas["ZkEnsemble"], &ensemble(after), Some(&ensemble(before)));
+        assert_eq!(said.is_ok(), accepted, "{before} to {after} with {status}: {said:?}");
+    }
+}

@@ -7,7 +7,7 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt};
 use serde::Deserialize;
 use serde_json::Value;
-use zke_api::{Restore, StoredArchive, ZkEnsemble, condition};
+use zke_api::{ChosenBackup, Latest, Restore, StoredArchive, ZkEnsemble, condition};
 use zke_plan::Reason;
 
 use crate::backup::request::Request;
@@ -34,8 +34,14 @@ pub async fn reader(client: &Client, request: &Request) -> Result<Option<String>
 pub fn needs_archive(ensemble: &DynamicObject, request: &Request) -> bool {
     // A restore in place continues after its ZkRestore was deleted.
     let in_place = StoredArchive::deserialize(&ensemble.data["status"]["restoring"]["source"]["archive"]);
+    let restore = &ensemble.data["spec"]["bootstrap"]["restore"];
+    let chosen = ChosenBackup::deserialize(&ensemble.data["status"]["origin"]["backup"]).ok();
+    let is_chosen = Latest::deserialize(&restore["latest"])
+        .ok()
+        .zip(chosen)
+        .is_some_and(|(latest, chosen)| is_own(&latest.archive(&chosen), request));
     in_place.is_ok_and(|archive| is_own(&archive, request))
-        || is_named(&ensemble.data["spec"]["bootstrap"]["restore"], request) && !has_ended(ensemble)
+        || (is_chosen || is_named(restore, request)) && !has_ended(ensemble)
 }
 
 /// Whether the fields of a restore name the backup or its file.

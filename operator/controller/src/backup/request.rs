@@ -90,6 +90,7 @@ impl Request {
             path: path.to_owned(),
             sha256: None,
             writer: None,
+            memory_bytes: None,
         }
     }
 

@@ -4,11 +4,13 @@
 mod import;
 pub mod in_place;
 mod jobs;
+mod latest;
 mod safety_backup;
 mod source;
 
 use std::collections::BTreeMap;
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::PropagationPolicy::Background;
@@ -23,6 +25,7 @@ use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
 
 use crate::ensemble::claims::capacity;
+use crate::ensemble::restore::latest::LatestBackup;
 pub use crate::ensemble::restore::source::Source;
 use crate::error::Error;
 use crate::job::check::{self, Finding};
@@ -40,6 +43,8 @@ use crate::model::ownership::Ownership;
 const TARGET_ANNOTATION: &str = "zkensemble.dev/target";
 /// Annotation on an import Job: the position of the newest server when the Job was created.
 const POSITION_ANNOTATION: &str = "zkensemble.dev/position";
+/// The time for which a failed Job is kept for its log, if it is then created again without a person's request.
+const RETRY_AFTER: SignedDuration = SignedDuration::from_mins(2);
 
 /// The data that a Job reads.
 #[derive(Clone, Debug)]
@@ -61,6 +66,7 @@ enum Files {
 pub struct Restoration {
     /// The initial data that the spec names. `None` if the spec names none, or after the ensemble has served clients.
     pub source: Option<Source>,
+    pub latest: LatestBackup,
     /// The data that must be checked before anything is started, by Job name.
     checks: BTreeMap<String, Data>,
     /// The image of these checks.
@@ -103,14 +109,16 @@ impl Restoration {
         for job in jobs.values() {
             ensemble.must_own("Job", &job.metadata, None)?;
         }
-        let backup = named_backup(client, ensemble, bootstrap).await?;
-        let source = Source::of(bootstrap, backup.as_ref());
-        let found = find(client, ensemble, bootstrap, backup).await?;
         let created = seed.and_then(|seed| jobs.get(&ensemble.names.restore_job(seed)));
-        let given_up = created.filter(|job| is_outdated(job, target.as_ref()));
+        let given_up = created.filter(|job| {
+            is_outdated(job, target.as_ref()) || ensemble.latest().is_some() && is_due_again(job)
+        });
         let restore = created.filter(|_| given_up.is_none());
         let mut seen =
             Self { restore: state(restore), given_up: given_up.cloned(), target, ..Self::default() };
+        let Some((source, found)) = seen.find_data(client, ensemble, bootstrap, &jobs).await? else {
+            return Ok(seen);
+        };
         match found {
             ArchiveLookup::Data { all, revision } => {
                 seen.image = check::image(client, ensemble).await?;
@@ -120,6 +128,9 @@ impl Restoration {
                 seen.checks = named.collect();
                 seen.outdated = earlier_checks(&jobs, &ensemble.names.check_archive_job(""), &seen.checks);
                 seen.read_checks(client, &jobs).await?;
+                if ensemble.latest().is_some() {
+                    seen.repeat_failed_check(ensemble, &jobs);
+                }
             }
             ArchiveLookup::Changing(message) => {
                 let is_check = |job: &Job| job.name_any().starts_with(&ensemble.names.check_archive_job(""));
@@ -145,6 +156,43 @@ impl Restoration {
         }
         seen.unconfirmed = created.and_then(|job| seen.doubt_about(job));
         Ok(seen)
+    }
+
+    /// Finds the data that the spec names. `None` if it names the latest backup, and none is chosen.
+    async fn find_data(
+        &mut self,
+        client: &Client,
+        ensemble: &Ensemble,
+        bootstrap: &Bootstrap,
+        jobs: &BTreeMap<String, Job>,
+    ) -> Result<Option<(Source, ArchiveLookup)>, Error> {
+        let Some(latest) = ensemble.latest() else {
+            let backup = named_backup(client, ensemble, bootstrap).await?;
+            let source = Source::of(bootstrap, backup.as_ref());
+            return Ok(Some((source, find(client, ensemble, bootstrap, backup).await?)));
+        };
+        self.latest = Box::pin(LatestBackup::read(client, ensemble, latest, jobs)).await?;
+        let Some(chosen) = &self.latest.chosen else {
+            self.check_message = self.latest.message.take();
+            self.outdated = earlier_checks(jobs, "", &self.checks);
+            return Ok(None);
+        };
+        let archive = latest.archive(chosen);
+        Ok(Some((
+            Source::of_file(&archive),
+            to_check(client, ensemble, archive, Some(&chosen.ensemble_id)).await?,
+        )))
+    }
+
+    /// Discards an old failed check together with the search: the store may be back, or a damaged archive removed.
+    fn repeat_failed_check(&mut self, ensemble: &Ensemble, jobs: &BTreeMap<String, Job>) {
+        if let Some(check) =
+            self.checks.keys().filter_map(|name| jobs.get(name)).find(|job| is_due_again(job))
+        {
+            self.outdated.extend(earlier_checks(jobs, &ensemble.names.find_latest_job(""), &self.checks));
+            self.outdated.push(check.clone());
+            self.check = JobState::Absent;
+        }
     }
 
     /// Sets the combined state of the checks, and the message of the first one in that state.
@@ -215,13 +263,16 @@ impl Restoration {
         Ok(())
     }
 
-    /// Creates the Jobs that check the data. Outdated results are deleted first.
+    /// Creates the Jobs that find or check the data. Outdated results are deleted first.
     pub async fn check_archive(&self, client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
         if !self.outdated.is_empty() {
             for job in &self.outdated {
                 objects::delete(client, job, Background).await?;
             }
             return Ok(());
+        }
+        if let Some(job) = &self.latest.next_job {
+            return create(client, ensemble, Job::clone(job)).await;
         }
         for (name, data) in &self.checks {
             create(client, ensemble, jobs::check(ensemble, name.clone(), &data.files, &self.image)).await?;
@@ -341,7 +392,7 @@ async fn named_backup(
     bootstrap: &Bootstrap,
 ) -> Result<Option<ZkBackup>, Error> {
     let Some(source) = &bootstrap.restore else { return Ok(None) };
-    objects::named_backup(client, &ensemble.names.namespace, source).await
+    objects::named_backup(client, &ensemble.names.namespace, &source.named).await
 }
 
 async fn find(
@@ -351,7 +402,7 @@ async fn find(
     backup: Option<ZkBackup>,
 ) -> Result<ArchiveLookup, Error> {
     match (&bootstrap.restore, &bootstrap.import) {
-        (Some(restore), _) => find_archive(client, ensemble, restore, backup).await,
+        (Some(restore), _) => find_archive(client, ensemble, &restore.named, backup).await,
         (None, Some(import)) => import::find(client, &ensemble.names.namespace, import).await,
         (None, None) => {
             Ok(ArchiveLookup::Never("set spec.bootstrap.restore or spec.bootstrap.import".to_owned()))
@@ -366,17 +417,29 @@ async fn find_archive(
     backup: Option<ZkBackup>,
 ) -> Result<ArchiveLookup, Error> {
     let archive = match restore.resolve(backup.as_ref()) {
-        Ok(archive) => with_writer(client, &ensemble.names.namespace, archive).await?,
+        Ok(archive) => archive,
         Err(Unresolved::NotYet(message)) => return Ok(ArchiveLookup::NotYet(message)),
         Err(Unresolved::Never(message)) => return Ok(ArchiveLookup::Never(message)),
     };
+    let backed_up_id = backup.and_then(|backup| Some(backup.status?.artifact?.ensemble_id));
+    to_check(client, ensemble, archive, backed_up_id.as_deref()).await
+}
+
+/// Returns an archive as the data to check. `backed_up_id` is the id of its ensemble, if that is known.
+async fn to_check(
+    client: &Client,
+    ensemble: &Ensemble,
+    archive: StoredArchive,
+    backed_up_id: Option<&str>,
+) -> Result<ArchiveLookup, Error> {
+    let archive = with_writer(client, &ensemble.names.namespace, archive).await?;
     // With this revision, a corrected Secret gets another check.
     let revision = match keys_revision(client, &ensemble.names.namespace, &archive.destination).await? {
         Ok(revision) => revision,
         Err(missing) => return Ok(ArchiveLookup::NotYet(format!("{}: {}", missing.reason, missing.message))),
     };
-    let epoch_above = match backup.and_then(|backup| backup.status?.artifact) {
-        Some(artifact) => known_epoch(client, ensemble, &artifact.ensemble_id).await?.into(),
+    let epoch_above = match backed_up_id {
+        Some(id) => known_epoch(client, ensemble, id).await?.into(),
         None => 0,
     };
     Ok(ArchiveLookup::Data {
@@ -432,6 +495,14 @@ pub fn target(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> String {
 fn is_outdated(job: &Job, target: Option<&String>) -> bool {
     let is_another = target.is_some() && job.annotations().get(TARGET_ANNOTATION) != target;
     is_another && matches!(state(Some(job)), JobState::Waiting | JobState::Failed)
+}
+
+fn is_due_again(job: &Job) -> bool {
+    state(Some(job)) == JobState::Failed && has_ended_before(job, RETRY_AFTER)
+}
+
+fn has_ended_before(job: &Job, age: SignedDuration) -> bool {
+    outcome::end_time(job).is_some_and(|end| Timestamp::now().duration_since(end.0) > age)
 }
 
 fn state(job: Option<&Job>) -> JobState {

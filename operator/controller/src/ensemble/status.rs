@@ -9,6 +9,7 @@ mod follow;
 mod latch;
 mod members;
 pub mod metrics;
+mod origin;
 mod placement;
 mod restores;
 pub mod second_operator;

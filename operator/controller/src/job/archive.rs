@@ -11,7 +11,7 @@ use zke_api::{Destination, ENCRYPTION_KEY, JobUser, STORE_CA_KEY, SecretRef, Sto
 use crate::job::{self, ARCHIVES_PATH, Mount, REPORT_PATH};
 use crate::kubernetes::pods::mount_read_only;
 use crate::model::ensemble::Ensemble;
-use crate::pod::pod_template::{resources, secret_volume, variable};
+use crate::pod::pod_template::{secret_volume, variable};
 
 /// Builds a pod that runs `zkd VERB ARCHIVE ARGUMENTS`.
 pub fn pod(ensemble: &Ensemble, archive: &StoredArchive, verb: &str, arguments: Vec<String>) -> PodSpec {
@@ -25,13 +25,6 @@ pub fn pod(ensemble: &Ensemble, archive: &StoredArchive, verb: &str, arguments: 
     if let (Some(writer), Some(_)) = (&archive.writer, archive.destination.claim()) {
         run_as_writer(pod.security_context.get_or_insert_default(), writer);
     }
-    pod
-}
-
-/// Makes `zkd verify` load the tree, and gives the pod the resources of a member.
-pub fn with_tree(mut pod: PodSpec, ensemble: &Ensemble) -> PodSpec {
-    pod.containers[0].env.get_or_insert_default().push(variable("ZKD_VERIFY_LOAD", "true"));
-    pod.containers[0].resources = Some(resources(&ensemble.spec.resources));
     pod
 }
 

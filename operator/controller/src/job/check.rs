@@ -1,4 +1,4 @@
-//! The check of an archive: a Job loads its tree, with the image and the resources of a member, and changes nothing.
+//! The check of an archive: a Job loads its tree, with the image of a member, and changes nothing.
 //! New ensembles, restores in place and schedules use the same check.
 
 use k8s_openapi::api::batch::v1::Job;
@@ -10,9 +10,10 @@ use zke_plan::backup::JobState;
 
 use crate::error::Error;
 use crate::job::outcome::{self, JobFailure, Verified};
-use crate::job::{archive, objects, obstacle};
+use crate::job::{archive, memory, objects, obstacle};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
+use crate::pod::pod_template::variable;
 
 /// The state of a check.
 pub enum Finding {
@@ -46,8 +47,15 @@ pub async fn image(client: &Client, ensemble: &Ensemble) -> Result<String, Error
 
 /// Builds the pod, with the result of [`image()`].
 pub fn pod(ensemble: &Ensemble, archive: &StoredArchive, image: &str) -> PodSpec {
-    let mut pod = archive::with_tree(archive::pod(ensemble, archive, "verify", Vec::new()), ensemble);
-    pod.containers[0].image = Some(image.to_owned());
+    let mut pod = archive::pod(ensemble, archive, "verify", Vec::new());
+    let container = &mut pod.containers[0];
+    container.image = Some(image.to_owned());
+    container.resources = Some(memory::resources(ensemble, archive.memory_bytes));
+    let variables = container.env.get_or_insert_default();
+    variables.push(variable("ZKD_VERIFY_LOAD", "true"));
+    variables.extend(
+        memory::member_limit(ensemble).map(|bytes| variable("ZKD_VERIFY_MEMORY_LIMIT", &bytes.to_string())),
+    );
     pod
 }
 

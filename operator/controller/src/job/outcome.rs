@@ -15,7 +15,15 @@ use crate::job::CONTAINER;
 pub const IMAGE_TOO_OLD: &str = "ImageTooOld";
 pub const BUCKET_NOT_FOUND: &str = "BucketNotFound";
 /// The reasons with which every further attempt would fail too.
-const LASTING: [&str; 5] = ["AccessDenied", BUCKET_NOT_FOUND, "WrongKey", "NewerFormat", IMAGE_TOO_OLD];
+const LASTING: [&str; 7] = [
+    "AccessDenied",
+    BUCKET_NOT_FOUND,
+    "WrongKey",
+    "NewerFormat",
+    "LatestUnclear",
+    "MemoryTooSmall",
+    IMAGE_TOO_OLD,
+];
 
 /// The report of `zkd verify`. Older servers report only the artifact.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -24,6 +32,8 @@ pub struct Verified {
     pub artifact: Option<Artifact>,
     /// The smallest volume on which a member accepts the restore.
     pub volume_bytes_min: Option<u64>,
+    /// The memory of the tree.
+    pub memory_bytes: Option<u64>,
     pub loaded: Option<Loaded>,
 }
 

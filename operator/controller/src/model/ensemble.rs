@@ -6,10 +6,10 @@ use kube::{Resource, ResourceExt};
 use zke_api::request::{CloseConnections, MoveLeader};
 use zke_api::{
     Auth, Bootstrap, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, Follow, Image, Kerberos,
-    PolicyType, RESTARTED_AT_ANNOTATION, RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec,
+    Latest, PolicyType, RESTARTED_AT_ANNOTATION, RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec,
     ZkEnsembleStatus, condition,
 };
-use zke_plan::{ClaimRetention, Desired, ORDINALS_MAX, OperationKind, ReplacePolicy};
+use zke_plan::{ClaimRetention, Desired, IfNone, ORDINALS_MAX, OperationKind, ReplacePolicy};
 
 use crate::model::image::KERBEROS_SUFFIX;
 use crate::model::metadata::inherit;
@@ -140,6 +140,15 @@ impl Ensemble {
         self.spec.bootstrap.as_ref().filter(|bootstrap| bootstrap.follow.is_none())
     }
 
+    pub fn latest(&self) -> Option<&Latest> {
+        self.spec.bootstrap.as_ref()?.restore.as_ref()?.latest.as_ref()
+    }
+
+    /// Whether the version has `zkd latest`, and a `zkd verify` that reports and checks the memory of a tree.
+    pub fn has_commands_of_0_3(&self) -> bool {
+        !["0.1.", "0.2."].iter().any(|older| self.version.starts_with(older))
+    }
+
     /// Whether members mount the Secret with users and certificates for clients.
     pub fn has_access(&self) -> bool {
         self.spec.auth.is_some() || self.client_tls().is_some()
@@ -208,7 +217,11 @@ impl Ensemble {
             suspend: self.spec.suspend,
             hibernate: self.spec.hibernate,
             budget: self.spec.pod_disruption_budget.enabled,
-            restore: self.initial_data().is_some(),
+            restore: self.initial_data().is_some() && self.latest().is_none(),
+            latest: self.latest().map(|latest| match latest.if_none {
+                zke_api::IfNone::Fail => IfNone::Fail,
+                zke_api::IfNone::StartEmpty => IfNone::StartEmpty,
+            }),
             when_scaled: match self.spec.storage.retention.when_scaled {
                 RetentionPolicy::Retain => ClaimRetention::Retain,
                 RetentionPolicy::Delete => ClaimRetention::Delete,

@@ -157,6 +157,11 @@ impl Names {
         format!("{}-check-archive-{archive}", self.name)
     }
 
+    /// The Job that searches for the latest backup.
+    pub fn find_latest_job(&self, digest: &str) -> String {
+        format!("{}-find-latest-{digest:.8}", self.name)
+    }
+
     /// The Job that restores to a disk. There is one for each chosen disk, because a Job for another disk must never be
     /// mistaken for it.
     pub fn restore_job(&self, disk: MemberId) -> String {

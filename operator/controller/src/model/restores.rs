@@ -5,7 +5,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use zke_api::{
-    CheckedArchive, Destination, RestoreRecord, ZkEnsembleStatus, ZkRestore, ZkRestoreSpec, condition,
+    CheckedArchive, Destination, MemberState, RestoreRecord, ZkEnsembleStatus, ZkRestore, ZkRestoreSpec,
+    condition,
 };
 
 use crate::text::digest;
@@ -47,6 +48,15 @@ pub fn safety_destination<'a>(
 ) -> Option<&'a Destination> {
     let default = checked.backup.as_ref().map(|_| &checked.archive.destination);
     spec.safety_backup.as_ref().map(|backup| &backup.destination).or(default)
+}
+
+/// Like [`end_of_wait`], for a restore. No data can return if the lost majority answers with blank disks, and the disks
+/// of all other members can be read.
+pub fn end_of_restore_wait(ensemble: &ZkEnsembleStatus, spec: &ZkRestoreSpec) -> Option<Timestamp> {
+    let count = |state| ensemble.members.iter().filter(|member| member.state == state).count();
+    let is_final = count(MemberState::Blank) * 2 > ensemble.members.len()
+        && count(MemberState::Unreachable) + count(MemberState::Corrupt) == 0;
+    end_of_wait(ensemble, if is_final { zke_api::Duration::from_ms(0) } else { spec.min_wait })
 }
 
 /// Returns the time at which an outage has lasted for `min_wait`. `None` unless the ensemble is known to be unavailable.

@@ -13,12 +13,12 @@ use zke_api::{CheckedArchive, NAME_LABEL, Quantity, StoredArchive, ZkRestore};
 use crate::error::Error;
 use crate::job::check::{self, Finding};
 use crate::job::objects;
-use crate::job::outcome::{self, IMAGE_TOO_OLD, Verified};
+use crate::job::outcome::{self, IMAGE_TOO_OLD, JobFailure, Verified};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::restores::{object_name, version_without_restore_in_place};
-use crate::restore::jobs;
 use crate::restore::verdict::{Stop, Verdict};
+use crate::restore::{jobs, measure};
 
 /// The size of a volume as a multiple of the archive, for servers that do not report the size that they need.
 const VOLUME_PER_ARCHIVE: u64 = 4;
@@ -38,7 +38,9 @@ pub async fn check(
         ));
     }
     let backup = jobs::named_backup(client, restore).await?;
-    let archive = jobs::archive(client, restore, backup.as_ref()).await?;
+    let mut archive = jobs::archive(client, restore, backup.as_ref()).await?;
+    archive.memory_bytes =
+        measure::tree_bytes(client, restore, ensemble, &archive).await?.map_err(|it| failed(&it))?;
     let image = check::image(client, ensemble).await?;
     let pod = check::pod(ensemble, &archive, &image);
     // A result is valid only for one archive, image and amount of memory.
@@ -52,7 +54,10 @@ pub async fn check(
         return Err(again(client, &job).await?.into());
     };
     let estimate = artifact.size_bytes.saturating_mul(VOLUME_PER_ARCHIVE);
-    check_volumes(client, ensemble, volume_bytes_min.unwrap_or(estimate)).await?;
+    // The volumes have held the ensemble's own trees. They can be larger than their claims say, and never shrink.
+    if !ensemble.former_ids().chain(&ensemble.status.ensemble_id).any(|id| *id == artifact.ensemble_id) {
+        check_volumes(client, ensemble, volume_bytes_min.unwrap_or(estimate)).await?;
+    }
     let checked = CheckedArchive {
         archive: StoredArchive { sha256: Some(artifact.sha256), ..archive },
         backup: backup.map(|backup| backup.name_any()),
@@ -72,10 +77,7 @@ pub async fn again(client: &Client, job: &Job) -> Result<Verdict, Error> {
 async fn report(client: &Client, job: &Job) -> Result<Option<Verified>, Stop> {
     match check::read(client, job).await? {
         Finding::Passed(report) => Ok(report.map(|report| *report)),
-        Finding::Failed(failure) | Finding::Interrupted(failure) => Err(refusal(
-            &failure.reason,
-            &format!("the check of the archive has failed: {}", failure.message),
-        )),
+        Finding::Failed(failure) | Finding::Interrupted(failure) => Err(failed(&failure)),
         Finding::Pending(problem) => {
             let message = jobs::describe(job, "checks the archive", problem);
             Err(Verdict::new(Pending, "CheckingArchive", message).into())
@@ -105,6 +107,10 @@ async fn check_volumes(client: &Client, ensemble: &Ensemble, usable_bytes_min: u
         }
     }
     Ok(())
+}
+
+fn failed(failure: &JobFailure) -> Stop {
+    refusal(&failure.reason, &format!("the check of the archive has failed: {}", failure.message))
 }
 
 fn refusal(reason: &str, problem: &str) -> Stop {

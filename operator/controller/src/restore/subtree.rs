@@ -13,8 +13,8 @@ use crate::model::ensemble::Ensemble;
 use crate::model::names::ADMIN_PORT;
 use crate::model::restores::{object_name, token};
 use crate::pod::pod_template::TLS_PATH;
-use crate::restore::jobs;
 use crate::restore::verdict::{Stop, Verdict, admit};
+use crate::restore::{jobs, measure};
 
 pub async fn advance(
     client: &Client,
@@ -76,6 +76,7 @@ async fn find_or_start(
                     path: "none".to_owned(),
                     sha256: None,
                     writer: None,
+                    memory_bytes: None,
                 };
                 jobs::create(client, restore, ensemble, &name, pod(restore, path, ensemble, member, &none))
                     .await?;
@@ -83,7 +84,10 @@ async fn find_or_start(
         }
     }
     let archive = jobs::archive(client, restore, backup.as_ref()).await?;
-    let pod = job::archive::with_tree(pod(restore, path, ensemble, member, &archive), ensemble);
+    // The Job runs even for an unreadable archive, because it needs none if the restore is already done.
+    let tree_bytes = measure::tree_bytes(client, restore, ensemble, &archive).await?.unwrap_or(Some(0));
+    let mut pod = pod(restore, path, ensemble, member, &archive);
+    pod.containers[0].resources = Some(job::memory::resources(ensemble, tree_bytes));
     Ok(jobs::create(client, restore, ensemble, &name, pod).await?)
 }
 

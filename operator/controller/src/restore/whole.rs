@@ -9,7 +9,7 @@ use zke_api::{
 use zke_plan::{OperationKind, Reason};
 
 use crate::model::ensemble::Ensemble;
-use crate::model::restores::{end_of_wait, record_of, safety_destination};
+use crate::model::restores::{end_of_restore_wait, end_of_wait, record_of, safety_destination};
 use crate::restore::verdict::{Stop, Verdict, admit};
 use crate::restore::{check, jobs};
 
@@ -47,7 +47,7 @@ pub async fn advance(
     ))
 }
 
-/// Checks the consent. Returns the destination of the safety backup, unless there is nothing to back up.
+/// Checks the consent. Returns the destination of the safety backup, unless none is made.
 fn permit<'a>(
     spec: &'a ZkRestoreSpec,
     checked: &'a CheckedArchive,
@@ -74,14 +74,15 @@ fn permit<'a>(
     }
     if status.leader.is_some() || condition::is_true(&status.conditions, condition::AVAILABLE) {
         return match safety_destination(spec, checked) {
+            _ if spec.skip_safety_backup => Ok(None),
             None => wait(
                 "SafetyBackupMissing",
-                "the ensemble has a majority, so its data is backed up first: set spec.safetyBackup.destination",
+                "the ensemble has a majority, so its data is backed up first: set spec.safetyBackup.destination, or spec.skipSafetyBackup",
             ),
             destination => Ok(destination),
         };
     }
-    match end_of_wait(status, spec.min_wait) {
+    match end_of_restore_wait(status, spec) {
         _ if ensemble.is_in(OperationKind::Restore) => Ok(None),
         None => wait(
             "MembersUnreachable",
@@ -111,7 +112,7 @@ fn follow(record: &RestoreRecord, ensemble: &Ensemble) -> Verdict {
         (None, None) => Verdict::new(Running, "BackingUp", state),
         (None, Some(failure)) => {
             let message = format!(
-                "{failure}. The ensemble continues with its data. To try again, create another ZkRestore"
+                "{failure}. The ensemble continues with its data. To try again, create another ZkRestore, if necessary with another safetyBackup.destination or with skipSafetyBackup"
             );
             Verdict::new(Failed, "SafetyBackupFailed", message)
         }

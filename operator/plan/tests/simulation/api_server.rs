@@ -34,7 +34,7 @@ impl World {
             return;
         }
         if self.archive_check == JobState::Running {
-            let good = self.archive.is_some_and(Archive::is_good);
+            let good = self.initial_archive().is_some_and(Archive::is_good);
             self.archive_check = if good { JobState::Succeeded } else { JobState::Failed };
         }
         if let Some((_, _, state @ JobState::Waiting)) = &mut self.restore {
@@ -42,7 +42,7 @@ impl World {
             return;
         }
         let Some((member_id, ensemble_id, JobState::Running)) = self.restore else { return };
-        let archive = self.restores.archive.or(self.archive);
+        let archive = self.restores.archive.or(self.initial_archive());
         let ordinal =
             self.claims().find(|ordinal| self.volumes[ordinal].disk.member_id == member_id).unwrap_or(0);
         if archive.is_some() && archive == self.restores.vanished {
@@ -99,6 +99,7 @@ impl World {
         }
         self.note(&format!("{step:?}"));
         self.latch_restore(step);
+        self.latch_origin(step);
         match step {
             Step::Begin(operation) => {
                 if let (OperationKind::Recover, Some(old), Some(seed)) =
@@ -190,6 +191,7 @@ impl World {
                     }
                 }
             }
+            Step::CheckArchive if self.needs_search() => self.create_search(),
             Step::CheckArchive => {
                 self.archive_check = if self.source_runs { JobState::Absent } else { JobState::Running };
             }
@@ -199,6 +201,7 @@ impl World {
             }
             Step::Bootstrap { ordinal, member_id, ensemble_id } => {
                 assert!(!self.desired.restore, "an empty ensemble in place of the archive");
+                assert!(self.store.backups.is_empty(), "an empty ensemble although a backup exists");
                 self.bootstrap(ordinal, member_id, ensemble_id, None);
             }
             Step::Join { ordinal, member_id, ensemble_id } => {

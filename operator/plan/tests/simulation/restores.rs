@@ -23,6 +23,7 @@ pub struct Restores {
     /// The state of the safety backup, and the number of writes that it contains.
     safety_backup: (JobState, u64),
     safety_backup_fails: bool,
+    skips_backup: bool,
     /// The number of acknowledged writes.
     writes: u64,
     began_at: u64,
@@ -62,8 +63,11 @@ impl World {
     pub(crate) fn seen_in_place(&self) -> InPlace {
         let asked = self.restores.asked.filter(|asked| asked.confirmed == self.status.ensemble_id);
         InPlace {
-            request: asked
-                .map(|asked| RestoreRequest { can_back_up: true, accepts_loss: asked.accepts_loss }),
+            request: asked.map(|asked| RestoreRequest {
+                can_back_up: !self.restores.skips_backup,
+                skips_backup: self.restores.skips_backup,
+                accepts_loss: asked.accepts_loss,
+            }),
             safety_backup: self.restores.safety_backup.0,
             has_ready_member: false,
             overdue: self.ticks > self.restores.began_at + DEADLINE,
@@ -109,7 +113,11 @@ impl World {
         let old_id = self.status.ensemble_id.expect("it has begun");
         let asked = self.restores.asked.filter(|asked| asked.confirmed == Some(old_id));
         if self.is_in(OperationKind::PrepareRestore) {
-            let complete = (JobState::Succeeded, self.restores.writes);
+            let complete = if self.restores.skips_backup {
+                (JobState::Absent, 0)
+            } else {
+                (JobState::Succeeded, self.restores.writes)
+            };
             assert_eq!(self.restores.safety_backup, complete, "the safety backup lacks writes");
             assert!(asked.is_some(), "a deleted ZkRestore is carried out");
             self.status.stopped_ids.insert(old_id);
@@ -133,7 +141,7 @@ impl World {
         self.late.retain(|late| matches!(late.step, Step::SetAside { .. } | Step::Join { .. }));
     }
 
-    fn served_archive(&self) -> Option<Archive> {
+    pub(crate) fn served_archive(&self) -> Option<Archive> {
         self.ensembles[&self.serving_ensemble().expect("clients are served")].archive
     }
 }
@@ -148,7 +156,7 @@ fn running(seed: u64, replicas: u32) -> World {
     world
 }
 
-fn run_until(world: &mut World, is_reached: impl Fn(&World, &Decision) -> bool) {
+pub(crate) fn run_until(world: &mut World, is_reached: impl Fn(&World, &Decision) -> bool) {
     let reached = (0..ROUNDS_TO_RECOVER).any(|_| {
         world.tick();
         let decision = reconcile(world);
@@ -162,6 +170,7 @@ fn run_with_faults(seed: u64, mutant: Option<Mutant>) -> World {
     let mut people = Random::new(seed ^ 0x2e57);
     let mut world = running(seed, [1, 3, 3, 5][people.below(4)]);
     (world.faults, world.mutant) = (true, mutant);
+    world.restores.skips_backup = seed % 4 == 3;
     for _ in 0..ROUNDS_WITH_FAULTS {
         if people.one_in(40) && !world.is_in(OperationKind::PrepareRestore) {
             world.ask_to_restore(people.one_in(2));

@@ -25,6 +25,7 @@ impl World {
         self.late.clear();
         // No Job of the deleted ensemble remains, because the operator waits until all its objects are gone.
         (self.archive_check, self.restore) = (JobState::Absent, None);
+        self.delete_search();
         let version = self.next_version();
         self.status = Status { version, ..Status::default() };
         self.volumes.retain(|_, volume| !volume.is_foreign);

@@ -9,6 +9,7 @@ use zke_plan::{
 };
 
 use crate::simulation::api_server::{Request, StatefulSet};
+use crate::simulation::latest::Store;
 use crate::simulation::mutant::Mutant;
 use crate::simulation::parts::Parts;
 use crate::simulation::raft::Ensemble;
@@ -69,6 +70,7 @@ pub struct World {
     pub leader_stops_half_way: bool,
     /// The rule of the plan that is broken in this run.
     pub mutant: Option<Mutant>,
+    pub(crate) store: Store,
     pub(crate) parts: Parts,
     pub(crate) restores: Restores,
     /// The length of the history at which the operator is killed, after the latch and before the step.
@@ -97,6 +99,8 @@ pub struct Status {
     pub operation: Option<Operation>,
     pub(crate) former_ids: BTreeSet<EnsembleId>,
     pub(crate) stopped_ids: BTreeSet<EnsembleId>,
+    /// The result of the search for the latest backup, after it was recorded.
+    pub(crate) origin: Option<Option<Archive>>,
     /// The template that failed, and the good one that replaces it.
     pub(crate) put_back: Option<(Template, Template)>,
 }
@@ -122,6 +126,7 @@ impl World {
                 hibernate: false,
                 budget: true,
                 restore: archive.is_some(),
+                latest: None,
                 when_scaled,
                 replace: match seed % 7 {
                     6 => ReplacePolicy::Manual,
@@ -158,6 +163,7 @@ impl World {
             restart_asked_after: 0,
             leader_stops_half_way: false,
             mutant: None,
+            store: Store::default(),
             parts: Parts::default(),
             restores: Restores::default(),
             killed_at: None,
@@ -207,6 +213,7 @@ impl World {
 
     pub fn tick(&mut self) {
         self.ticks += 1;
+        self.run_search();
         self.run_jobs();
         self.run_nodes();
         self.run_volumes();
@@ -286,9 +293,11 @@ impl World {
             update_revision: self.update_revision(),
             put_back: self.stands_in().is_some(),
             refusal: None,
+            search: self.seen_search(),
             archive_check: self.seen_check(),
             restore: self.seen_restore(),
-            import_unconfirmed: self.seen_restore() != JobState::Absent
+            import_unconfirmed: self.desired.latest.is_none()
+                && self.seen_restore() != JobState::Absent
                 && self.seen_check() != JobState::Succeeded,
         };
         self.fault_clocks.note(&mut observed, TICK * self.ticks as u32);

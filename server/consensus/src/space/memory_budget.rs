@@ -46,6 +46,18 @@ impl Memory {
     }
 }
 
+/// Whether a member with this limit can begin with a tree that needs `tree_bytes` of memory. The tree may exceed its
+/// share by an eighth, because writes in progress can take it there before a backup.
+pub fn memory_holds(limit_bytes: u64, tree_bytes: u64) -> bool {
+    let share = Memory { limit_bytes, used_bytes: 0 }.tree_bytes_max(0);
+    tree_bytes <= share + share / 8
+}
+
+/// The limit of which a tree with `tree_bytes` of memory just fills its share.
+pub fn memory_limit_for(tree_bytes: u64) -> u64 {
+    (tree_bytes + FIXED_BYTES).div_ceil(4) * 5
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

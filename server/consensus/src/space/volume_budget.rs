@@ -49,6 +49,11 @@ impl Shares {
             sessions_bytes_max: log_bytes_max / 8,
         }
     }
+
+    /// See [`holds`].
+    pub(crate) fn hold(self, tree_bytes: u64) -> bool {
+        tree_bytes <= self.snapshot_bytes_max + self.snapshot_bytes_max / 6
+    }
 }
 
 /// Whether this tree would be too large for a volume of `free_bytes`.
@@ -61,8 +66,7 @@ pub(crate) fn is_tight(free_bytes: u64, segment_bytes: u64, tree_bytes: u64) -> 
 /// The tree may exceed its limit, because writes in progress can take it there before a backup. With a sixth more, both
 /// snapshots take at most half of the log's share, so the next one still fits when it is due.
 pub(crate) fn holds(volume_bytes: u64, tree_bytes: u64) -> bool {
-    let limit = Shares::of(volume_bytes, segment_bytes_of(volume_bytes), u64::MAX).snapshot_bytes_max;
-    tree_bytes <= limit + limit / 6
+    Shares::of(volume_bytes, segment_bytes_of(volume_bytes), u64::MAX).hold(tree_bytes)
 }
 
 /// The size, in whole MiB, from which every volume is large enough to restore a tree of `tree_bytes`.

@@ -142,7 +142,7 @@ impl AclTable {
 }
 
 /// The memory of a list without the members of its group, which it shares.
-fn list_memory_bytes(list: &AccessList) -> u64 {
+pub(crate) fn list_memory_bytes(list: &AccessList) -> u64 {
     let named = list.entries().iter().map(|entry| match &entry.who {
         Grantee::One(one) => shared_bytes::<Principal>() + allocated_bytes(one.id.len()),
         Grantee::Anyone | Grantee::Group => 0,
@@ -153,7 +153,7 @@ fn list_memory_bytes(list: &AccessList) -> u64 {
 }
 
 /// The memory of a group, and of its copy in the check of a snapshot.
-fn group_memory_bytes(group: &Group) -> u64 {
+pub(crate) fn group_memory_bytes(group: &Group) -> u64 {
     let ids: u64 = group.members().iter().map(|one| allocated_bytes(one.id.len())).sum();
     2 * (shared_bytes::<Group>() + allocated_bytes(size_of_val(group.members())) + ids) + NUMBERING_BYTES
 }

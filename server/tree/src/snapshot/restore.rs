@@ -164,6 +164,10 @@ impl FrameReader {
         both.ok_or_else(|| self.wrong("end (the snapshot is truncated)"))
     }
 
+    pub fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
     /// The marks, after their frame was read.
     pub fn marks(&self) -> Option<&Marks> {
         (self.last >= kind::MARKS).then_some(&self.marks)

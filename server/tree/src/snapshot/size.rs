@@ -8,12 +8,20 @@ use hashbrown::HashSet;
 
 use crate::acl::access_list::{AccessList, Group};
 use crate::acl::list_record::{entries_bytes, group_bytes};
+use crate::acl::table::{group_memory_bytes, list_memory_bytes};
+use crate::collections::allocation::allocated_bytes;
 use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
 use crate::snapshot::{FIXED_BYTES, lists_bytes};
 use crate::tree::record::{NODE_BYTES, Record};
 
 /// The number of nodes in one page of lengths. Pages keep the memory small if the numbers of the nodes have gaps.
 const PAGE: u32 = 64;
+/// The memory of a node or a list in the tables of a tree, rounded up.
+const SLOT_BYTES: u64 = 64;
+/// The memory of a node's additional fields, rounded up.
+const EXTRA_BYTES: u64 = 112;
+/// The usual length of the stamps that a node stores with its name and data, rounded up.
+const STAMPS_BYTES: usize = 32;
 
 /// Counts what a new ensemble keeps of a snapshot. It holds the sessions, the identities that lists share, and about
 /// five bytes for each node.
@@ -33,6 +41,12 @@ impl RestoredSize {
     /// [`CorruptSnapshot`]. Do not feed more bytes after an error.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<(), CorruptSnapshot> {
         self.frames.feed(chunk, &mut self.sums)
+    }
+
+    /// Estimates [`State::memory_bytes`](crate::State::memory_bytes) of the part that was fed, with its sessions. The
+    /// result is usually a little too high.
+    pub fn memory_bytes(&self) -> u64 {
+        self.sums.memory_bytes + self.frames.sessions().memory_bytes()
     }
 
     /// Returns [`State::snapshot_bytes`](crate::State::snapshot_bytes) after a restore that ends the sessions. It is
@@ -61,6 +75,7 @@ struct Sums {
     /// The numbers and name lengths of nodes that came before an ancestor, by their parent.
     early: BTreeMap<u32, Vec<(u32, u32)>>,
     bytes: u64,
+    memory_bytes: u64,
 }
 
 impl Sums {
@@ -73,13 +88,20 @@ impl NodeSink for Sums {
     fn push_list(&mut self, _: u32, list: AccessList) -> Result<(), &'static str> {
         self.written_bytes += list.written_bytes() as u64;
         self.record_bytes += entries_bytes(&list);
+        self.memory_bytes += SLOT_BYTES + list_memory_bytes(&list);
         if self.groups.insert(list.group().clone()) {
             self.record_bytes += group_bytes(list.group());
+            self.memory_bytes += SLOT_BYTES + group_memory_bytes(list.group());
         }
         Ok(())
     }
 
     fn push(&mut self, record: Record<'_>) -> Result<(), &'static str> {
+        let content = allocated_bytes(record.name.len() + record.data.map_or(0, <[u8]>::len) + STAMPS_BYTES);
+        let has_extra = record.owner != 0 || record.cversion != 0 || record.aversion != 0;
+        // A parent with very many children has a second copy of their names.
+        let listed = record.name.len() as u64 * 5 / 4;
+        self.memory_bytes += SLOT_BYTES + content + listed + if has_extra { EXTRA_BYTES } else { 0 };
         if record.extra().owner().session().is_some() {
             return Ok(());
         }

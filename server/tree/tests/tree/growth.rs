@@ -63,7 +63,12 @@ proptest! {
 fn restored(state: &mut State) -> State {
     let (mut snapshot, mut bytes) = (state.snapshot_begin(), Vec::new());
     while !state.snapshot_next(&mut snapshot, &mut bytes, 1 << 20) {}
-    State::restore([bytes]).expect("a snapshot can be restored")
+    let mut size = zke_tree::RestoredSize::default();
+    size.feed(&bytes).expect("a snapshot can be read");
+    let state = State::restore([bytes]).expect("a snapshot can be restored");
+    let percent = size.memory_bytes() * 100 / state.memory_bytes();
+    assert!((100..125).contains(&percent), "the estimate is {percent} % of the memory");
+    state
 }
 
 #[test]

@@ -94,7 +94,9 @@ async fn make_room(member: &MemberHandle, data_dir: &Path) -> Result<(), Status>
         .map_err(|error| Status::internal(format!("cannot read the free space of the volume: {error}")))?;
     let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
     let spare_bytes = (volume.f_blocks.saturating_mul(volume.f_frsize) / 8).min(SPARE_BYTES_MAX);
-    let needed_bytes = state_bytes.saturating_add(spare_bytes);
+    // The limit of the tree already leaves the log its share. Counting that twice would refuse a full tree.
+    let needed_bytes =
+        state_bytes.saturating_add(if member.volume_holds(state_bytes) { 0 } else { spare_bytes });
     if free_bytes >= needed_bytes {
         return Ok(());
     }

@@ -28,6 +28,10 @@ pub enum Reason {
     ChecksumMismatch,
     /// A newer version of zkd wrote the data.
     NewerFormat,
+    /// A listing does not show which backup is the latest.
+    LatestUnclear,
+    /// The tree does not fit into the memory of a member.
+    MemoryTooSmall,
     NotFound,
     /// The keys of the object store are missing or wrong.
     AccessDenied,
@@ -69,6 +73,7 @@ impl From<ErrorKind> for Reason {
             ErrorKind::Corrupt => Reason::Corrupt,
             ErrorKind::ChecksumMismatch => Reason::ChecksumMismatch,
             ErrorKind::NewerFormat => Reason::NewerFormat,
+            ErrorKind::LatestUnclear => Reason::LatestUnclear,
             ErrorKind::InUse => Reason::InUse,
             ErrorKind::NoSpace => Reason::NoSpace,
             ErrorKind::IoFailed => Reason::IoFailed,
@@ -84,8 +89,12 @@ pub struct Report {
     pub message: String,
     pub artifact: Option<Artifact>,
     pub zookeeper: Option<ZooKeeper>,
+    /// The result of the search for the latest backup.
+    pub latest: Option<Value>,
     /// The smallest free space with which a member accepts the archive.
     pub volume_bytes_min: Option<u64>,
+    /// The memory of the tree. It is an estimate unless the tree was loaded.
+    pub memory_bytes: Option<u64>,
     pub loaded: Option<Loaded>,
     pub subtree: Option<SubtreeSummary>,
 }
@@ -157,7 +166,9 @@ impl Report {
             message,
             artifact: None,
             zookeeper: None,
+            latest: None,
             volume_bytes_min: None,
+            memory_bytes: None,
             loaded: None,
             subtree: None,
         }
@@ -203,8 +214,14 @@ impl Report {
         if let Some(artifact) = &self.artifact {
             report["artifact"] = json!(artifact);
         }
+        if let Some(latest) = &self.latest {
+            report["latest"] = latest.clone();
+        }
         if let Some(bytes) = self.volume_bytes_min {
             report["volumeBytesMin"] = bytes.into();
+        }
+        if let Some(bytes) = self.memory_bytes {
+            report["memoryBytes"] = bytes.into();
         }
         if let Some(Loaded { nodes, duration }) = self.loaded {
             report["loaded"] = json!({ "nodes": nodes, "seconds": duration.as_secs_f64() });

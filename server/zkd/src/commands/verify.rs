@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use clap::Args;
 use zke_backups::{Archive, Location};
-use zke_consensus::{load_archive, volume_bytes_min};
+use zke_consensus::{load_archive, memory_holds, memory_limit_for, volume_bytes_min};
 use zke_tree::{RestoredSize, State};
 use zke_wire::Zxid;
 
@@ -22,6 +22,9 @@ pub struct Verify {
     /// Also load the tree as a restore does, and check its digest. This needs as much memory as a server
     #[arg(long, env = "ZKD_VERIFY_LOAD")]
     load: bool,
+    /// With --load: fail if a server with this memory limit could not run with the tree
+    #[arg(long, value_name = "BYTES", env = "ZKD_VERIFY_MEMORY_LIMIT", requires = "load")]
+    memory_limit: Option<u64>,
     /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one.
     /// Or the file that ZooKeeper's /commands/snapshot wrote
     #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file", group = "zookeeper")]
@@ -52,13 +55,23 @@ impl Verify {
 
     fn verify(&self, file: &Location) -> Outcome<Report> {
         let begun = Instant::now();
-        let ((tree_bytes, nodes), verified) = self.input.read(file, |archive| {
+        let ((tree_bytes, memory_bytes, nodes), verified) = self.input.read(file, |archive| {
             if self.load {
-                load(archive).map(|state| (state.snapshot_bytes(), Some(state.node_count())))
+                load(archive)
+                    .map(|state| (state.snapshot_bytes(), state.memory_bytes(), Some(state.node_count())))
             } else {
-                Ok((measure(archive)?, None))
+                measure(archive).map(|(tree_bytes, memory_bytes)| (tree_bytes, memory_bytes, None))
             }
         })?;
+        if let Some(limit_bytes) = self.memory_limit.filter(|limit| !memory_holds(*limit, memory_bytes)) {
+            let message = format!(
+                "the tree of {file} takes {} MiB, and does not fit a member with {} MiB: raise the memory limit of the members to {}Mi or more",
+                memory_bytes >> 20,
+                limit_bytes >> 20,
+                memory_limit_for(memory_bytes).div_ceil(1 << 20)
+            );
+            return Err(Failure::new(Reason::MemoryTooSmall, message));
+        }
         let duration = begun.elapsed();
         let mut message = format!(
             "{file} is complete and correct: {} bytes, last zxid {}",
@@ -69,6 +82,7 @@ impl Verify {
         Ok(Report {
             artifact: Some((&verified).into()),
             volume_bytes_min: Some(volume_bytes_min(tree_bytes)),
+            memory_bytes: Some(memory_bytes),
             loaded: nodes.map(|nodes| Loaded { nodes, duration }),
             ..Report::succeeded(message)
         })
@@ -82,13 +96,16 @@ fn load(archive: &mut Archive) -> io::Result<State> {
     Ok(state)
 }
 
-/// Returns the size of the restored state, without building it.
-fn measure(archive: &mut Archive) -> io::Result<u64> {
+/// Returns the size and the memory of the restored state, without building it.
+fn measure(archive: &mut Archive) -> io::Result<(u64, u64)> {
     let mut size = RestoredSize::default();
     let mut buffer = vec![0; 64 << 10];
     loop {
         match archive.read(&mut buffer)? {
-            0 => return size.finish().map_err(io::Error::other),
+            0 => {
+                let memory_bytes = size.memory_bytes();
+                return Ok((size.finish().map_err(io::Error::other)?, memory_bytes));
+            }
             len => size.feed(&buffer[..len]).map_err(io::Error::other)?,
         }
     }

@@ -41,6 +41,12 @@ fn verify_reports_the_size_of_the_volume_and_loading_checks_the_digest() {
     assert!(read["loaded"].is_null() && loaded["loaded"]["seconds"].is_f64());
     assert_eq!(loaded["loaded"]["nodes"], state.node_count());
 
+    let [estimate, memory] = [&read, &loaded].map(|report| report["memoryBytes"].as_u64().unwrap());
+    assert!(memory == state.memory_bytes() && estimate.abs_diff(memory) < memory / 100, "{read} {loaded}");
+    let for_member = |limit| zkd(&["verify", "--load", text(&file), "--memory-limit", limit]);
+    for_member("7000000").succeeded();
+    for_member("6000000").failed("MemoryTooSmall", "to 43Mi or more");
+
     content[500_000] ^= 1;
     let mut changed = ArchiveWriter::create(Vec::new(), archive.header()).unwrap();
     changed.write_all(&content).unwrap();

@@ -19,7 +19,8 @@ pub fn check(ensemble: &Ensemble, observation: &Observation) -> Result<(), Error
 }
 
 fn check_prefix(ensemble: &Ensemble, retained: &[String]) -> Result<(), Error> {
-    let has_data = ensemble.spec.bootstrap.is_some() || retained.contains(&ensemble.names.claim_prefix);
+    let names_data = ensemble.spec.bootstrap.is_some() && ensemble.latest().is_none();
+    let has_data = names_data || retained.contains(&ensemble.names.claim_prefix);
     match retained.first() {
         Some(prefix) if !has_data => Err(Error::Spec(format!(
             "nothing is started, because the retained claims of this name have another prefix: set storage.claimPrefix to {prefix}, or give the ZkEnsemble another name"

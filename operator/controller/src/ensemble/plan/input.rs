@@ -74,6 +74,7 @@ impl Observation {
             update_revision,
             put_back: template.rejection(status).is_some(),
             refusal: self.refusal.as_ref().map(|(refusal, _)| *refusal),
+            search: self.restoration.latest.state,
             archive_check: self.restoration.check,
             restore: self.in_place.job.unwrap_or(self.restoration.restore),
             import_unconfirmed: self.restoration.unconfirmed.is_some(),

@@ -1,8 +1,7 @@
 //! Observes a restore in place: its ZkRestore, its safety backup, and the Job that writes the archive to the first disk.
 //! After the new id is recorded, the Job depends only on the status of the ensemble.
 
-use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::batch::v1::Job;
+use jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
@@ -11,16 +10,13 @@ use zke_plan::{EnsembleId, JobState, MemberId, OperationKind, RestoreRequest};
 
 use crate::ensemble::restore::safety_backup::{self, SafetyBackup};
 use crate::ensemble::restore::{
-    Data, Files, TARGET_ANNOTATION, clean_up, create, explain, is_outdated, jobs, state,
+    Data, Files, TARGET_ANNOTATION, clean_up, create, explain, is_due_again, is_outdated, jobs, state,
 };
 use crate::error::Error;
-use crate::job::{objects, outcome};
+use crate::job::objects;
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
-use crate::model::restores::{end_of_wait, record_of, safety_destination};
-
-/// The time for which a failed Job is kept for its log. Then it is created again, because no client is served without it.
-const RETRY_AFTER: SignedDuration = SignedDuration::from_mins(2);
+use crate::model::restores::{end_of_restore_wait, record_of, safety_destination};
 
 /// A ZkRestore of the whole tree that confirms the present id.
 #[derive(Clone, Debug)]
@@ -68,8 +64,9 @@ impl InPlace {
         let request =
             self.request.as_ref().map(|Request { restore: ZkRestore { spec, .. }, .. }| RestoreRequest {
                 can_back_up: self.destination().is_some(),
+                skips_backup: spec.skip_safety_backup,
                 accepts_loss: spec.accept_data_loss
-                    && end_of_wait(status, spec.min_wait).is_some_and(|end| end <= now),
+                    && end_of_restore_wait(status, spec).is_some_and(|end| end <= now),
             });
         let stopped =
             status.restores.iter().filter(|record| record.ensemble_id.is_some() && !record.majority_lost);
@@ -159,11 +156,6 @@ fn api(client: &Client, ensemble: &Ensemble) -> Api<DeserializeGuard<ZkRestore>>
 
 fn job_name(ensemble: &Ensemble) -> String {
     ensemble.names.restore_in_place_job(ensemble.status.ensemble_id.as_deref().unwrap_or_default())
-}
-
-fn is_due_again(job: &Job) -> bool {
-    state(Some(job)) == JobState::Failed
-        && outcome::end_time(job).is_some_and(|end| Timestamp::now().duration_since(end.0) > RETRY_AFTER)
 }
 
 fn gone(ensemble: &Ensemble) -> Error {

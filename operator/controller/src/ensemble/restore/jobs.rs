@@ -101,7 +101,7 @@ fn for_zookeeper(ensemble: &Ensemble, server: &ServerClaim, mut pod: PodSpec) ->
     pod
 }
 
-fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
+pub fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
     let outline = Outline::new(name, NAME, &ensemble.names.namespace, &ensemble.names.name);
     Outline { owner: Some(ensemble.owner.clone()), ..outline }.build(Some(ensemble), pod)
 }

@@ -3,7 +3,7 @@
 
 use kube::Resource;
 use sha2::{Digest, Sha256};
-use zke_api::{Bootstrap, Restore, ZkBackup};
+use zke_api::{Bootstrap, Restore, StoredArchive, ZkBackup};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
@@ -18,17 +18,11 @@ pub struct Source {
 impl Source {
     /// Reads the spec. `backup` is the ZkBackup that it names, if that exists.
     pub fn of(bootstrap: &Bootstrap, backup: Option<&ZkBackup>) -> Self {
-        let restore = bootstrap.restore.as_ref();
+        let restore = bootstrap.restore.as_ref().map(|restore| &restore.named);
         let file = restore.and_then(Restore::named_file);
         let reference = restore.and_then(|restore| restore.backup_ref.as_ref());
         let named = match (file, &bootstrap.import) {
-            (Some(file), _) => {
-                let sha256 = file.sha256.as_ref().map(|sha256| format!("@{sha256}")).unwrap_or_default();
-                match file.destination.claim() {
-                    Some(claim) => format!("pvc/{claim}/{}{sha256}", file.path),
-                    None => format!("{file}{sha256}"),
-                }
-            }
+            (Some(file), _) => return Self::of_file(&file),
             (None, Some(import)) => {
                 let servers = import.persistent_volume_claims.iter();
                 let mut claims: Vec<_> = servers.map(|server| server.claim_name.as_str()).collect();
@@ -42,6 +36,15 @@ impl Source {
             backup_uid: backup.and_then(|backup| backup.meta().uid.clone()),
             names_backup: reference.is_some(),
         }
+    }
+
+    pub fn of_file(file: &StoredArchive) -> Self {
+        let sha256 = file.sha256.as_ref().map(|sha256| format!("@{sha256}")).unwrap_or_default();
+        let named = match file.destination.claim() {
+            Some(claim) => format!("pvc/{claim}/{}{sha256}", file.file()),
+            None => format!("{file}{sha256}"),
+        };
+        Self { named, backup_uid: None, names_backup: false }
     }
 
     /// Returns the mark for claims. `None` while it is not known, because the ZkBackup does not exist.

@@ -61,6 +61,11 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
             _ => {}
         }
     }
+    if let Some(origin) =
+        after.origin.as_ref().filter(|origin| origin.backup.is_some() && before.origin.is_none())
+    {
+        events.push(event(EventType::Normal, "LatestBackup", origin.message.clone()));
+    }
     let phase = |status: &ZkEnsembleStatus| status.tls.as_ref().map(|tls| tls.internal.phase);
     if let (Some(old), Some(new)) = (phase(before), phase(after))
         && old != new

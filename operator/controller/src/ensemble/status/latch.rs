@@ -13,7 +13,7 @@ use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::WantedTemplate;
 use crate::ensemble::status::members::log_end;
 use crate::ensemble::status::upgrade::finalize;
-use crate::ensemble::status::{diagnosis, restores};
+use crate::ensemble::status::{diagnosis, origin, restores};
 use crate::model::ensemble::{Ensemble, HISTORY_MAX};
 use crate::model::names::Names;
 use crate::pod::pod_template::TERMINATION_GRACE_PERIOD_S;
@@ -69,6 +69,7 @@ pub(super) fn latch(
     restores::record(status, ensemble, observation, step, now);
     match step {
         Step::Begin(operation) => {
+            status.origin = origin::next(ensemble, observation, operation, now);
             status.ensemble_id = Some(operation.ensemble_id.to_string());
             let same = status.operation.take().filter(|known| known.type_ == operation.kind.name());
             let (started_at, deadline) = same.map_or_else(
@@ -95,7 +96,10 @@ pub(super) fn latch(
             status.operation = None;
             status.replicas = Some(*replicas);
             status.config_index = Some(*config_index);
-            let message = "the ensemble accepts clients";
+            let message = match status.origin.as_ref().filter(|origin| origin.backup.is_some()) {
+                Some(origin) => &origin.message,
+                None => "the ensemble accepts clients",
+            };
             let initialized = condition(
                 condition::INITIALIZED,
                 true,

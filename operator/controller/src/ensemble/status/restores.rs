@@ -29,7 +29,7 @@ pub(super) fn record(
             }));
         }
         Step::Begin(Operation { kind: OperationKind::Restore, seed: None, ensemble_id, .. }) => {
-            record_new_id(&mut status.restores, ensemble, in_place.request.as_ref(), *ensemble_id, now);
+            record_new_id(&mut status.restores, ensemble, in_place, *ensemble_id, now);
             let epoch_above = highest_epoch(status, observation);
             let asked = in_place.request.as_ref().map(|request| request.checked.clone());
             let source = asked.or(status.restoring.take().map(|known| known.source));
@@ -66,11 +66,11 @@ fn new_record(Request { restore, .. }: &Request, ensemble: &Ensemble, now: Times
 fn record_new_id(
     records: &mut Vec<RestoreRecord>,
     ensemble: &Ensemble,
-    request: Option<&Request>,
+    in_place: &InPlace,
     id: EnsembleId,
     now: Timestamp,
 ) {
-    let asked = request.map(|request| new_record(request, ensemble, now));
+    let asked = in_place.request.as_ref().map(|request| new_record(request, ensemble, now));
     let unfinished = records.last_mut().filter(|_| ensemble.is_in(OperationKind::Restore));
     let record = match (unfinished, asked) {
         (Some(unfinished), Some(asked)) => {
@@ -84,7 +84,11 @@ fn record_new_id(
             majority_lost: false,
             ..unfinished.clone()
         }),
-        (None, _) if ensemble.is_in(OperationKind::PrepareRestore) => records.pop(),
+        (None, _) if ensemble.is_in(OperationKind::PrepareRestore) => records.pop().map(|mut record| {
+            // The user may have waived it.
+            record.safety_backup.take_if(|_| in_place.safety_backup.state != JobState::Succeeded);
+            record
+        }),
         (None, asked) => asked.map(|asked| RestoreRecord { majority_lost: true, ..asked }),
     };
     records.extend(record.map(|record| RestoreRecord { ensemble_id: Some(id.to_string()), ..record }));

@@ -37,7 +37,7 @@ pub(super) fn describe_step(step: &Step, target: Option<&str>) -> String {
         Step::SetReplicas { .. } => "set the number of pods",
         Step::MarkClaims { .. } => "marked the claims as part of this ensemble",
         Step::Bootstrap { .. } => "chose the first member",
-        Step::CheckArchive => "began to check the data to restore",
+        Step::CheckArchive => "began to find or check the data to restore",
         Step::Restore { .. } => "began to copy the data to a member",
         Step::Join { .. } => "prepared a member to join",
         Step::AddLearner { .. } => "began to replicate to a member",

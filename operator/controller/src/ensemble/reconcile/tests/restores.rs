@@ -1,5 +1,7 @@
 //! Runs the reconcilers of ZkRestores and ZkEnsembles together. Each round is that of a new operator.
 
+mod latest;
+
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use zke_admin::v1::{DiskState, StatusResponse};
@@ -13,7 +15,7 @@ const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 fn artifact() -> Value {
     json!({
         "path": "0a/b.zks", "sizeBytes": 300 << 20, "sha256": "ab".repeat(32), "formatVersion": 1, "index": 1, "term": 1,
-        "zxid": "0x1", "ensembleID": "0a", "memberID": "01", "serverVersion": "0.2.0",
+        "zxid": "0x1", "ensembleID": "0a", "memberID": "01", "serverVersion": "0.2.0", "memoryBytes": 400 << 20,
     })
 }
 
@@ -70,8 +72,9 @@ impl Cluster {
     }
 
     async fn checked(&self, uid: &str, patch: Value) -> Self {
-        let report = json!({"result": "Succeeded", "artifact": artifact(), "volumeBytesMin": 900 << 20});
-        self.asked(uid, patch).await.reported(report).await
+        let report = json!({"result": "Succeeded", "artifact": artifact(), "volumeBytesMin": 900 << 20, "memoryBytes": 800 << 20});
+        // A file is measured first.
+        self.asked(uid, patch).await.reported(report.clone()).await.reported(report).await
     }
 
     /// Continues a checked restore until its safety backup exists.
@@ -217,9 +220,15 @@ async fn without_a_majority_a_restore_needs_consent_and_another_one_can_take_ove
     let lost = lost.with(ENSEMBLE, json!({"status": {"conditions": conditions}}));
     let asked = lost.after(1).await.checked("1", json!({})).await;
     assert_eq!(asked.verdict().await, "Pending ConsentMissing");
-    let early = asked.edited(json!({"acceptDataLoss": true})).await;
+    assert_eq!(
+        asked.edited(json!({"skipSafetyBackup": true})).await.verdict().await,
+        "Pending ConsentMissing"
+    );
+    let one_is_silent = Cluster { members: 2, ..asked.clone() }.after(1).await;
+    let early = one_is_silent.edited(json!({"acceptDataLoss": true})).await;
     assert_eq!(early.verdict().await, "Pending TooEarly");
-    let filling = early.edited(json!({"minWait": "0s"})).await.after(4).await;
+    assert_eq!(early.edited(json!({"minWait": "0s"})).await.verdict().await, "Running Starting");
+    let filling = asked.edited(json!({"acceptDataLoss": true})).await.after(4).await;
     let failure = json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}});
     let failed = filling.with(filling.find("jobs/zk-fill-").0, failure).after(1).await;
     assert_eq!(failed.verdict().await, "Running RestoreFailed");
@@ -267,7 +276,7 @@ async fn the_check_reads_a_bucket_with_the_image_that_the_members_run() {
     let file = json!({"bucket": "b", "account": "a", "container": "b", "path": "x.zks", "serviceAccountName": "reader"});
     for (store, url) in [("s3", "s3://b/x.zks"), ("azure", "az://b/x.zks")] {
         let spec = json!({"backupRef": null, store: file, "encryption": {"secretRef": {"name": "keys"}}});
-        let asked = running.asked("1", spec).await;
+        let asked = running.checked("1", spec).await;
         let command = asked.command("jobs/back-check-");
         assert!(command.contains(url) && command.contains("--backup-key-file"), "{command}");
         assert_eq!(
@@ -288,6 +297,43 @@ async fn one_member_of_release_0_1_prevents_a_restore_in_place() {
         running.store.objects.get_mut(ENSEMBLE).unwrap()["status"]["members"][1]["version"] = json!(version);
         assert_eq!(running.asked("1", json!({})).await.verdict().await, expected, "{version}");
     }
+}
+
+#[tokio::test]
+async fn a_waived_safety_backup_is_neither_made_nor_named() {
+    let spec = json!({"backupRef": null, "persistentVolumeClaim": {"claimName": "vault", "path": "b.zks"}, "skipSafetyBackup": true});
+    let committed = running().await.checked("1", spec).await.backing_up().await;
+    assert_eq!(committed.verdict().await, "Running Restoring");
+    assert_eq!(committed.status()["restores"][0]["safetyBackup"], Value::Null);
+    assert!(!committed.store.objects.keys().any(|key| key.contains("-safety-")));
+}
+
+#[tokio::test]
+async fn jobs_get_the_recorded_or_the_measured_memory_of_the_tree() {
+    let running = running().await.with_spec(json!({"resources": {"limits": {"memory": "3Gi"}}}));
+    let file = json!({"backupRef": null, "persistentVolumeClaim": {"claimName": "vault", "path": "b.zks"}});
+    for (spec, job, expected) in [
+        (json!({}), "jobs/back-check-", "498Mi"),
+        (json!({"path": "/a"}), "jobs/back-subtree-", "498Mi"),
+        (file.clone(), "jobs/back-measure-", "256Mi"),
+        (file, "jobs/back-check-", "948Mi"),
+    ] {
+        let mut asked = running.asked("1", spec).await;
+        if expected == "948Mi" {
+            asked = asked.reported(json!({"result": "Succeeded", "memoryBytes": 800 << 20})).await;
+        }
+        let container = &asked.find(job).1["spec"]["template"]["spec"]["containers"][0];
+        assert_eq!(container["resources"]["limits"]["memory"], expected, "{job}");
+        assert_eq!(container["env"].to_string().contains("3221225472"), job.contains("check"), "{container}");
+    }
+}
+
+#[tokio::test]
+async fn a_tree_of_the_same_ensemble_fits_whatever_its_claims_say() {
+    let running = running().await;
+    let mut own = json!({"result": "Succeeded", "artifact": artifact(), "volumeBytesMin": 2000 << 20});
+    own["artifact"]["ensembleID"] = running.status()["ensembleID"].clone();
+    assert_eq!(running.asked("1", json!({})).await.reported(own).await.verdict().await, "Running Starting");
 }
 
 const FIRST_CHECK: &str = "jobs/zk-check-archive-";

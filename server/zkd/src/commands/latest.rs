@@ -1,0 +1,47 @@
+//! `zkd latest`: finds the latest backup of an ensemble. It writes nothing to the destination.
+
+use clap::Args;
+use serde_json::json;
+use zke_backups::{Location, StoreArgs};
+
+use super::ReportTo;
+use super::report::{Artifact, Outcome, Report};
+use super::volume::Volume;
+
+#[derive(Debug, Clone, Args)]
+pub struct Latest {
+    /// The destination of the backups: a folder, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(value_name = "DIR|URL")]
+    destination: Location,
+    /// The ZkEnsemble that was backed up
+    #[arg(long, value_name = "NAMESPACE/NAME")]
+    ensemble: String,
+    #[command(flatten)]
+    store: StoreArgs,
+    #[command(flatten)]
+    volume: Volume,
+    #[command(flatten)]
+    pub(super) report: ReportTo,
+}
+
+impl Latest {
+    pub(super) fn run(&self) -> Outcome<Report> {
+        let Latest { destination, ensemble, .. } = self;
+        let listing = self.volume.list(destination, &self.store.load()?)?;
+        let Some(chosen) = zke_backups::latest(&listing, ensemble)? else {
+            let message = format!("{destination} has no backup of {ensemble}");
+            return Ok(Report { latest: Some(json!({"found": false})), ..Report::succeeded(message) });
+        };
+        Ok(Report {
+            artifact: chosen
+                .artifact
+                .clone()
+                .map(|artifact| Artifact { path: chosen.path.clone(), ..artifact }),
+            latest: Some(json!({"found": true, "createdMs": chosen.created_ms})),
+            ..Report::succeeded(format!(
+                "the latest backup of {ensemble} is {}",
+                destination.join(&chosen.path)
+            ))
+        })
+    }
+}
