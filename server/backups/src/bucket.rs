@@ -6,7 +6,7 @@ pub(crate) mod parts;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf as _, Bytes};
 use futures::stream::{self, BoxStream};
@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use self::client::Client;
 use crate::access::Access;
 use crate::error::{Error, ErrorKind, if_found};
-use crate::location::Url;
+use crate::location::{Location, Service, Url};
 use crate::manifest::Manifest;
 
 /// Maximum number of files in a listing: archives and manifests of hourly backups for more than ten years.
@@ -35,7 +35,10 @@ pub(crate) struct Stored {
 
 pub(crate) struct Bucket {
     url: Url,
-    client: Box<dyn Client>,
+    access: Access,
+    configured: Box<dyn Client>,
+    /// The client that replaces `configured` after [`Bucket::add_checksums`].
+    with_checksums: OnceLock<Box<dyn Client>>,
     runtime: Handle,
     _thread: Thread,
 }
@@ -59,14 +62,26 @@ impl Bucket {
         let client = runtime.block_on(client::create(url, access))?;
         Ok(Arc::new(Bucket {
             url: url.clone(),
-            client,
+            access: access.clone(),
+            configured: client,
+            with_checksums: OnceLock::new(),
             runtime: runtime.handle().clone(),
             _thread: Thread(Some(runtime)),
         }))
     }
 
+    /// Sends a checksum with each further write. Returns false if that changes nothing.
+    pub fn add_checksums(&self) -> Result<bool, Error> {
+        if self.url.service != Service::S3 || self.access.variable(client::CHECKSUM_VARIABLE).is_some() {
+            return Ok(false);
+        }
+        let mut access = self.access.clone();
+        access.variables.insert(client::CHECKSUM_VARIABLE.to_owned(), "sha256".to_owned());
+        Ok(self.with_checksums.set(self.runtime.block_on(client::create(&self.url, &access))?).is_ok())
+    }
+
     pub fn download(self: &Arc<Self>, key: &str) -> Result<Download, Error> {
-        let chunks = self.call("read", key, async |path| self.client.get(path).await)?.into_stream();
+        let chunks = self.call("read", key, async |path| self.client().get(path).await)?.into_stream();
         Ok(Download {
             chunks: chunks.fuse().boxed(),
             rest: Bytes::new(),
@@ -94,7 +109,7 @@ impl Bucket {
 
     async fn read_small(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
         let read = self.request("read", key, async |path| {
-            let object = self.client.get(path).await?;
+            let object = self.client().get(path).await?;
             if object.meta.size > Manifest::BYTES_MAX as u64 {
                 return Ok(Vec::new());
             }
@@ -104,12 +119,12 @@ impl Bucket {
     }
 
     pub fn put(&self, key: &str, bytes: &[u8]) -> Result<(), Error> {
-        self.call("write", key, async |path| self.client.put(path, bytes.to_vec().into()).await).map(drop)
+        self.call("write", key, async |path| self.client().put(path, bytes.to_vec().into()).await).map(drop)
     }
 
     /// Deletes an object, if it exists.
     pub fn delete(&self, key: &str) -> Result<(), Error> {
-        if_found(self.call("delete", key, async |path| self.client.delete(path).await)).map(drop)
+        if_found(self.call("delete", key, async |path| self.client().delete(path).await)).map(drop)
     }
 
     /// Returns the objects with the selected keys, at any depth below `folder`.
@@ -124,7 +139,7 @@ impl Bucket {
             (String::from(object.location), stored)
         };
         let objects: BTreeMap<_, _> = self.call("list", folder, async |path| {
-            let all = self.client.list(Some(path)).map_ok(describe);
+            let all = self.client().list(Some(path)).map_ok(describe);
             all.try_filter(|(key, _)| std::future::ready(select(key))).take(FILES_MAX + 1).try_collect().await
         })?;
         if objects.len() > FILES_MAX {
@@ -135,6 +150,10 @@ impl Bucket {
             return Err(Error::new(ErrorKind::InvalidRequest, message));
         }
         Ok(objects)
+    }
+
+    fn client(&self) -> &dyn Client {
+        &**self.with_checksums.get().unwrap_or(&self.configured)
     }
 
     fn call<T>(
@@ -155,7 +174,19 @@ impl Bucket {
         let result = async { send(&Path::parse(key)?).await }.await;
         result.map_err(|error| {
             let (kind, cause) = failure::classify(&error);
-            Error::new(kind, format!("cannot {verb} {}: {cause}", self.url.with_key(key)))
+            let hint = match (verb, kind, self.url.service) {
+                ("delete", ErrorKind::AccessDenied | ErrorKind::IoFailed, _) => {
+                    "; it may be locked against deletion"
+                }
+                ("write", ErrorKind::AccessDenied, Service::S3) => {
+                    "; if the bucket requires a KMS key, name it in kmsKeyID or AWS_SSE_KMS_KEY_ID"
+                }
+                _ => "",
+            };
+            let object = Location::Url(self.url.with_key(key));
+            let warning =
+                self.access.endpoint_warning(&object).map(|text| format!("; {text}")).unwrap_or_default();
+            Error::new(kind, format!("cannot {verb} {object}: {cause}{hint}{warning}"))
         })
     }
 }

@@ -72,6 +72,16 @@ impl Listed {
         self.artifact.as_ref().map(|artifact| artifact.sha256.as_str())
     }
 
+    /// Returns `namespace/name` of the ensemble, or else its id.
+    pub fn owner(&self) -> Option<&str> {
+        self.ensemble.as_deref().or(self.ensemble_id.as_deref())
+    }
+
+    /// Whether this is `namespace/name` or the id of the ensemble.
+    pub fn is_of(&self, ensemble: &str) -> bool {
+        [self.ensemble.as_deref(), self.ensemble_id.as_deref()].contains(&Some(ensemble))
+    }
+
     pub fn flaw_kind(&self) -> Option<FlawKind> {
         self.flaw.as_ref().map(|flaw| flaw.kind)
     }

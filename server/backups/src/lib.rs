@@ -13,6 +13,7 @@ mod folder;
 mod latest;
 mod location;
 mod manifest;
+mod retention;
 mod upload;
 mod writer;
 
@@ -26,5 +27,6 @@ pub use folder::{Folder, PartialArchive, UnverifiedArchive, manifest_name};
 pub use latest::latest;
 pub use location::{Location, Service, Url, archive_name, is_archive, is_encrypted, is_ensemble_folder};
 pub use manifest::{Artifact, Details, Manifest, Purpose};
-pub use upload::{BucketBackup, SWEEP_AGE, Upload};
+pub use retention::{Fate, Retention};
+pub use upload::{BucketBackup, SWEEP_AGE, Upload, delete_each};
 pub use writer::Writer;

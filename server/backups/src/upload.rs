@@ -25,6 +25,8 @@ use crate::writer::Writer;
 
 /// Age at which unfinished backups are deleted. No Job runs that long.
 pub const SWEEP_AGE: Duration = Duration::from_secs(24 * 3_600);
+/// The number of refusals at which a sweep ends. A bucket that locks every object keeps the marker of each backup.
+const REFUSALS_MAX: usize = 16;
 pub(crate) const MARKER_SUFFIX: &str = ".tmp";
 
 /// The objects of one backup, which may not exist yet.
@@ -92,19 +94,36 @@ impl BucketBackup {
             // Best effort: the parts only use space, and the keys may lack this permission.
             let _ = Parts::abort(&self.bucket, &self.archive.key, earlier.upload);
         }
-        let parts = Parts::begin(&self.bucket, &self.archive.key, content_bytes)?;
-        let marker = Marker { upload: parts.id.clone(), created_ms: header.created_ms };
-        let attempt = Attempt { backup: self, marker, is_read_back: false };
-        self.bucket.put(&self.marker_key(), json!(attempt.marker).to_string().as_bytes())?;
+        let start = || {
+            let parts = Parts::begin(&self.bucket, &self.archive.key, content_bytes)?;
+            let marker = Marker { upload: parts.id.clone(), created_ms: header.created_ms };
+            let attempt = Attempt { backup: self, marker, is_read_back: false };
+            self.bucket.put(&self.marker_key(), json!(attempt.marker).to_string().as_bytes())?;
+            Ok::<_, Error>((parts, attempt))
+        };
+        let (parts, attempt) = match start() {
+            // A bucket with Object Lock refuses a write without a checksum. Each store has its own code for that.
+            Err(refusal) if refusal.kind == ErrorKind::IoFailed && self.bucket.add_checksums()? => start()?,
+            started => started?,
+        };
         let writer = Writer::create(parts, header, keys).map_err(|error| self.failed("write", &error))?;
         Ok(Upload { writer, attempt, keys })
     }
 
     /// Deletes the backup, finished or not. Returns false if it had neither an archive nor a manifest.
+    ///
+    /// The objects need not be readable. The archive comes first, so that a locked one stays a complete backup.
     pub fn delete(&self) -> Result<bool, Error> {
-        let existed = self.exists()?;
+        let existed = match self.exists() {
+            Err(error) if is_of_one_object(&error) => true,
+            existed => existed?,
+        };
+        self.bucket.delete(&self.archive.key)?;
         self.bucket.delete(&self.manifest_key())?;
-        self.delete_unfinished(self.marker()?)?;
+        match self.marker() {
+            Err(error) if is_of_one_object(&error) => self.delete_marker(None)?,
+            marker => self.delete_marker(marker?)?,
+        }
         Ok(existed)
     }
 
@@ -112,14 +131,20 @@ impl BucketBackup {
     pub fn sweep_folder(&self, now_ms: i64) -> Result<(), Error> {
         let is_old =
             |marker: &Marker| now_ms.saturating_sub(marker.created_ms) > SWEEP_AGE.as_millis() as i64;
-        for key in self.bucket.objects(self.archive.folder(), |key| key.ends_with(MARKER_SUFFIX))?.keys() {
+        let sweep = |key: &String| {
             let archive = self.archive.with_key(key.trim_end_matches(MARKER_SUFFIX));
             let other = BucketBackup { bucket: self.bucket.clone(), archive };
-            if let Some(marker) = other.marker()?.filter(is_old) {
-                other.delete_unfinished(Some(marker))?;
+            other.marker()?.filter(is_old).map_or(Ok(()), |marker| other.delete_unfinished(Some(marker)))
+        };
+        let markers = self.bucket.objects(self.archive.folder(), |key| key.ends_with(MARKER_SUFFIX))?;
+        let mut swept = Ok(());
+        for error in markers.keys().filter_map(|key| sweep(key).err()).take(REFUSALS_MAX) {
+            if !is_of_one_object(&error) {
+                return Err(error);
             }
+            swept = Err(error);
         }
-        Ok(())
+        swept
     }
 
     /// Deletes an archive without a manifest, the parts of the upload in `marker`, and last the marker.
@@ -127,6 +152,10 @@ impl BucketBackup {
         if !self.has_manifest()? {
             self.bucket.delete(&self.archive.key)?;
         }
+        self.delete_marker(marker)
+    }
+
+    fn delete_marker(&self, marker: Option<Marker>) -> Result<(), Error> {
         if let Some(marker) = marker {
             Parts::abort(&self.bucket, &self.archive.key, marker.upload)?;
         }
@@ -184,6 +213,29 @@ impl BucketBackup {
     fn failed(&self, verb: &str, error: &io::Error) -> Error {
         Error::io(format_args!("{verb} {}", self.archive), error)
     }
+}
+
+/// Deletes the backups with these paths below `prefix`, and returns the result of [`BucketBackup::delete`] for each. A
+/// locked backup does not stop the others. After a failure of the store itself, the rest gets that failure.
+pub fn delete_each(
+    prefix: &Url,
+    paths: &[String],
+    access: &Access,
+) -> Result<Vec<Result<bool, Error>>, Error> {
+    let bucket = Bucket::open(prefix, access)?;
+    let mut results: Vec<Result<bool, Error>> = Vec::new();
+    for path in paths {
+        results.push(match results.last() {
+            Some(Err(error)) if !is_of_one_object(error) => Err(error.clone()),
+            _ => BucketBackup { bucket: bucket.clone(), archive: prefix.join(path) }.delete(),
+        });
+    }
+    Ok(results)
+}
+
+/// Whether the store has refused a request, and may accept one for another object.
+fn is_of_one_object(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::AccessDenied | ErrorKind::IoFailed)
 }
 
 /// An archive that is being written. It is deleted on drop.

@@ -12,6 +12,7 @@ mod file;
 mod import;
 mod inspect;
 mod latest;
+mod list;
 mod member;
 mod prune;
 mod reach;
@@ -22,6 +23,7 @@ mod source;
 mod state_stream;
 mod status;
 mod subtree;
+mod survey;
 mod tail;
 mod target;
 mod verify;
@@ -58,7 +60,12 @@ pub enum Command {
     Export(export::Export),
     /// Begin a new ensemble with the data of one stopped server, after the majority was lost permanently
     Recover(recover::Recover),
-    /// Delete archives
+    /// Print one line of JSON for each backup in a folder or a bucket, the oldest first
+    List(list::List),
+    /// Count the backups at a destination that a ZkBackupSchedule does not manage
+    #[command(hide = true)]
+    Survey(survey::Survey),
+    /// Delete backups: by their age and count, or by their paths
     Prune(prune::Prune),
     /// Print and check the data directory of a stopped server. The exit code is 1 if something is wrong
     Inspect(inspect::Inspect),
@@ -93,6 +100,8 @@ pub fn run(command: Command) -> ExitCode {
         Command::Import(import) => (import.report.clone(), import.run()),
         Command::Export(export) => (export.report.clone(), export.run()),
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
+        Command::List(list) => (list.report.clone(), list.run()),
+        Command::Survey(survey) => (survey.report.clone(), survey.run()),
         Command::Prune(prune) => (prune.report.clone(), prune.run()),
         Command::Inspect(inspect) => return run_inspect(&inspect),
         Command::Check(check) => return check.run(),

@@ -5,6 +5,7 @@ mod beside_zookeeper;
 mod briefing;
 mod bucket;
 mod check;
+mod destination;
 mod encrypted;
 mod import;
 mod in_place;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::{AzureAccessKey, MicrosoftAzureBuilder};
 use object_store::multipart::MultipartStore;
 use object_store::{BackoffConfig, Certificate, ClientOptions, ObjectStore, RetryConfig};
@@ -28,6 +28,10 @@ const RETRY: RetryConfig = RetryConfig {
     // This time counts from the start of a download, which can take hours.
     retry_timeout: Duration::MAX,
 };
+
+/// The addresses at which a pod or machine gets its identity. A proxy cannot reach them, and must not see the tokens.
+const NOT_THROUGH_PROXY: &str = "169.254.0.0/16,fd00:ec2::/32";
+pub(super) const CHECKSUM_VARIABLE: &str = "AWS_CHECKSUM_ALGORITHM";
 
 pub(super) trait Client: ObjectStore + MultipartStore {}
 
@@ -66,6 +70,14 @@ async fn s3(bucket: &str, access: &Access) -> Result<Box<dyn Client>, Error> {
     // Google's S3 endpoint has no bulk delete.
     let mut builder =
         AmazonS3Builder::new().with_client_options(options(access)?).with_disable_bulk_delete(true);
+    // Object Lock needs checksums. Some other stores refuse them, so those get them only on demand.
+    if access.endpoint(Service::S3).is_none_or(|(host, _)| host.ends_with(".amazonaws.com")) {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    // The library ignores a key without a type of encryption.
+    if let Some(key) = access.variable("AWS_SSE_KMS_KEY_ID") {
+        builder = builder.with_sse_kms_encryption(key);
+    }
     for (name, value) in S3.settings(access)? {
         if let Ok(key) = name.to_ascii_lowercase().parse() {
             builder = builder.with_config(key, value);
@@ -105,8 +117,11 @@ fn options(access: &Access) -> Result<ClientOptions, Error> {
     for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
         roots.push(Certificate::from_der(root).map_err(invalid)?);
     }
-    let options =
-        ClientOptions::new().with_allow_http(true).with_timeout_disabled().with_read_timeout(SILENCE_MAX);
+    let options = ClientOptions::new()
+        .with_allow_http(true)
+        .with_timeout_disabled()
+        .with_read_timeout(SILENCE_MAX)
+        .with_proxy_excludes(NOT_THROUGH_PROXY);
     Ok(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
 }
 

@@ -23,6 +23,13 @@ pub(super) fn classify(error: &object_store::Error) -> (ErrorKind, String) {
         Some((_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") | (507, _)) => {
             (NoSpace, "the bucket or its quota is full")
         }
+        Some((_, "InvalidObjectState" | "BlobArchived")) => {
+            (IoFailed, "it is in an archive tier; move it to a tier that can be read")
+        }
+        Some((400 | 403, code)) if code.starts_with("KMS.") && code != "KMS.ThrottlingException" => {
+            (AccessDenied, "the KMS key cannot be used; check its id, its state and its policy")
+        }
+        Some((407, _)) => (AccessDenied, "the proxy requires a login"),
         Some((401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "InvalidAuthenticationInfo")) => {
             (AccessDenied, "access was denied; check the keys and their permissions")
         }

@@ -28,7 +28,7 @@ pub(crate) struct Parts {
 impl Parts {
     /// Begins the upload of an archive whose content has `content_bytes`.
     pub fn begin(bucket: &Arc<Bucket>, key: &str, content_bytes: u64) -> Result<Parts, Error> {
-        let id = bucket.call("write", key, async |path| bucket.client.create_multipart(path).await)?;
+        let id = bucket.call("write", key, async |path| bucket.client().create_multipart(path).await)?;
         let part_bytes = content_bytes.div_ceil(PARTS_MAX).max(PART_BYTES_MIN) as usize;
         Ok(Parts {
             bucket: bucket.clone(),
@@ -44,7 +44,7 @@ impl Parts {
     pub fn abort(bucket: &Bucket, key: &str, id: String) -> Result<(), Error> {
         if_found(
             bucket.call("abort the upload of", key, async |path| {
-                bucket.client.abort_multipart(path, &id).await
+                bucket.client().abort_multipart(path, &id).await
             }),
         )
         .map(drop)
@@ -55,7 +55,7 @@ impl Parts {
         let Parts { bucket, key, id, unsent, sent, .. } = self;
         let part = mem::take(unsent).into();
         let part = bucket
-            .call("write", key, async |path| bucket.client.put_part(path, id, sent.len(), part).await)?;
+            .call("write", key, async |path| bucket.client().put_part(path, id, sent.len(), part).await)?;
         sent.push(part);
         Ok(())
     }
@@ -63,8 +63,8 @@ impl Parts {
     /// Creates or replaces the object.
     pub fn complete(self) -> Result<(), Error> {
         let Parts { bucket, key, id, sent, .. } = self;
-        let completed =
-            bucket.call("write", &key, async |path| bucket.client.complete_multipart(path, &id, sent).await);
+        let completed = bucket
+            .call("write", &key, async |path| bucket.client().complete_multipart(path, &id, sent).await);
         // If an answer was lost, the repeated request finds no upload. The caller reads the object back in any case.
         if_found(completed).map(drop)
     }

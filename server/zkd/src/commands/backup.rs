@@ -87,6 +87,7 @@ impl Backup {
         }
         let mut access = self.store.load()?;
         access.keys = access.keys.map(Keys::for_backup).transpose()?;
+        let warning = access.endpoint_warning(&self.to);
         let runtime = runtime()?;
         let (client, ensemble) = runtime.block_on(self.connect())?;
         let member = Member { client, runtime, ensemble, spec };
@@ -110,7 +111,7 @@ impl Backup {
             "{before}{path} contains all data up to zxid {}, in {} bytes",
             artifact.zxid, artifact.size_bytes
         );
-        Ok(Report { artifact: Some(Artifact { path, ..artifact }), ..Report::succeeded(message) })
+        Ok(Report { artifact: Some(Artifact { path, ..artifact }), warning, ..Report::succeeded(message) })
     }
 
     /// Sets the metric of a server on this machine. A failure does not make the backup invalid.

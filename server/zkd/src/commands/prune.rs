@@ -1,14 +1,17 @@
-//! `zkd prune`: deletes archives with their manifests.
+//! `zkd prune`: deletes archives with their manifests, by their paths or by their age and count.
 //!
-//! Deletes nothing except finished and unfinished archives below the folder that was named.
+//! Deletes nothing except finished and unfinished archives below the folder that was named. An archive that cannot be
+//! deleted does not stop the deletion of the others.
 
 use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use rustix::fs::{AtFlags, unlinkat};
 use rustix::io::Errno;
-use zke_backups::{BucketBackup, Location, StoreArgs, is_archive, manifest_name};
+use zke_backups::{Fate, Location, Retention, StoreArgs, delete_each, is_archive, manifest_name};
 
 use super::ReportTo;
 use super::report::{Failure, Outcome, Reason, Report};
@@ -20,8 +23,13 @@ pub struct Prune {
     #[arg(long, value_name = "DIR|URL")]
     dir: Location,
     /// Paths of archives in the folder, as the reports of backups name them
-    #[arg(required = true)]
+    #[arg(required_unless_present = "Retention", conflicts_with = "Retention")]
     paths: Vec<PathBuf>,
+    #[command(flatten)]
+    retention: Retention,
+    /// Print the paths that would be deleted, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     volume: Volume,
     #[command(flatten)]
@@ -32,29 +40,67 @@ pub struct Prune {
 
 impl Prune {
     pub(super) fn run(&self) -> Outcome<Report> {
+        let paths = if self.paths.is_empty() { self.expired()? } else { self.paths.clone() };
         // Check all paths before deleting anything.
-        for path in &self.paths {
+        for path in &paths {
             check(path)?;
         }
-        let mut removed = 0;
-        match &self.dir {
-            Location::File(dir) => {
-                let parent = self.volume.open_folder(dir, IfMissing::Fail)?;
-                for path in &self.paths {
-                    removed += usize::from(remove(&parent, dir, path)?);
-                }
-            }
-            Location::Url(prefix) => {
-                let access = self.store.load()?;
-                for path in &self.paths {
-                    let backup = BucketBackup::open(prefix.join(&path.to_string_lossy()), &access)?;
-                    removed += usize::from(backup.delete()?);
-                }
+        if self.dry_run {
+            // A reader that stopped early, such as head, is not an error.
+            let _ = paths.iter().try_for_each(|path| writeln!(io::stdout(), "{}", path.display()));
+            return Ok(Report::succeeded(format!(
+                "would delete {} archives; nothing was changed",
+                paths.len()
+            )));
+        }
+        let results = if paths.is_empty() { Vec::new() } else { self.delete(&paths)? };
+        for (path, result) in paths.iter().zip(&results) {
+            match result {
+                Ok(true) => eprintln!("deleted {}", path.display()),
+                Ok(false) => {}
+                Err(failure) => eprintln!("{}", failure.message),
             }
         }
-        let gone = self.paths.len() - removed;
-        let message = format!("deleted {removed} archives; {gone} did not exist");
-        Ok(Report::succeeded(message))
+        let [removed, gone] =
+            [true, false].map(|existed| results.iter().filter(|it| **it == Ok(existed)).count());
+        match results.into_iter().find_map(Result::err) {
+            None => Ok(Report::succeeded(format!("deleted {removed} archives; {gone} did not exist"))),
+            Some(first) => Err(Failure::new(
+                first.reason,
+                format!("deleted {removed} of {} archives: {}", paths.len(), first.message),
+            )),
+        }
+    }
+
+    fn expired(&self) -> Outcome<Vec<PathBuf>> {
+        let listing = self.volume.list(&self.dir, &self.store.load()?)?;
+        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+        let mut expired = Vec::new();
+        for (backup, fate) in self.retention.apply(&listing, now_ms)? {
+            match fate {
+                Fate::Kept => {}
+                Fate::Protected(reason) => eprintln!("keeping {}: {reason}", backup.path),
+                Fate::Expired => expired.push(PathBuf::from(&backup.path)),
+            }
+        }
+        Ok(expired)
+    }
+
+    /// Returns for each path whether it existed.
+    fn delete(&self, paths: &[PathBuf]) -> Outcome<Vec<Outcome<bool>>> {
+        Ok(match &self.dir {
+            Location::File(dir) => {
+                let parent = self.volume.open_folder(dir, IfMissing::Fail)?;
+                paths.iter().map(|path| remove(&parent, dir, path)).collect()
+            }
+            Location::Url(prefix) => {
+                let keys: Vec<_> = paths.iter().map(|path| path.to_string_lossy().into_owned()).collect();
+                delete_each(prefix, &keys, &self.store.load()?)?
+                    .into_iter()
+                    .map(|it| it.map_err(Into::into))
+                    .collect()
+            }
+        })
     }
 }
 
@@ -112,6 +158,8 @@ mod tests {
             dir: Location::File(dir.to_owned()),
             store: StoreArgs::default(),
             paths,
+            retention: Retention::default(),
+            dry_run: false,
             volume,
             report: ReportTo { report: None },
         }

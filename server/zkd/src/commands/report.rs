@@ -12,6 +12,7 @@ use zke_wire::Zxid;
 use zke_zookeeper_files::Position;
 
 use super::subtree::summary::SubtreeSummary;
+use super::survey::Findings;
 
 /// Maximum size of a report. Kubernetes truncates a container's termination message at 4096 bytes.
 const REPORT_BYTES_MAX: usize = 4_000;
@@ -97,6 +98,9 @@ pub struct Report {
     pub memory_bytes: Option<u64>,
     pub loaded: Option<Loaded>,
     pub subtree: Option<SubtreeSummary>,
+    pub survey: Option<Box<Findings>>,
+    /// A doubt about the settings that did not stop the command.
+    pub warning: Option<String>,
 }
 
 /// The result of loading the tree of an archive.
@@ -171,11 +175,16 @@ impl Report {
             memory_bytes: None,
             loaded: None,
             subtree: None,
+            survey: None,
+            warning: None,
         }
     }
 
     /// Prints the report to stderr, and writes it to `file` if there is one. Returns false if that failed.
     pub fn print_and_write(&self, file: Option<&Path>) -> bool {
+        if let Some(warning) = &self.warning {
+            eprintln!("warning: {warning}");
+        }
         eprintln!("{:?}: {}", self.reason, self.message);
         let Some(file) = file else { return true };
         match std::fs::write(file, self.to_json()) {
@@ -195,7 +204,10 @@ impl Report {
             if text.len() <= REPORT_BYTES_MAX {
                 return text;
             }
-            if report.subtree.as_mut().and_then(|subtree| subtree.paths.pop()).is_some() {
+            if report.subtree.as_mut().and_then(SubtreeSummary::pop_path).is_some()
+                || report.survey.as_mut().and_then(|survey| survey.pop_path()).is_some()
+                || report.warning.take().is_some()
+            {
                 continue;
             }
             if report.message.len() > 100 {
@@ -228,6 +240,12 @@ impl Report {
         }
         if let Some(subtree) = &self.subtree {
             report["subtree"] = subtree.to_json();
+        }
+        if let Some(survey) = &self.survey {
+            report["survey"] = survey.to_json();
+        }
+        if let Some(warning) = &self.warning {
+            report["warning"] = warning.as_str().into();
         }
         if let Some(zookeeper) = self.zookeeper {
             report["zookeeper"] = zookeeper.to_json();

@@ -1,7 +1,7 @@
 //! `zkd verify`: checks whether an archive can be restored, or the files of ZooKeeper can be imported. It writes nothing.
 
-use std::io::{self, Read as _};
 use std::path::PathBuf;
+use std::io::{self, Read as _, Write as _};
 use std::time::Instant;
 
 use clap::Args;
@@ -25,6 +25,9 @@ pub struct Verify {
     /// With --load: fail if a server with this memory limit could not run with the tree
     #[arg(long, value_name = "BYTES", env = "ZKD_VERIFY_MEMORY_LIMIT", requires = "load")]
     memory_limit: Option<u64>,
+    /// Print the spec of the ZkEnsemble, if the archive has recorded it
+    #[arg(long, requires = "file")]
+    print_spec: bool,
     /// Check whether zkd import accepts these directories: the dataDir of a stopped ZooKeeper server, and its dataLogDir if it has one.
     /// Or the file that ZooKeeper's /commands/snapshot wrote
     #[arg(long, value_name = "DIR[,LOGDIR]", conflicts_with = "file", group = "zookeeper")]
@@ -73,6 +76,10 @@ impl Verify {
             return Err(Failure::new(Reason::MemoryTooSmall, message));
         }
         let duration = begun.elapsed();
+        if let Some(spec) = verified.header.spec.as_ref().filter(|_| self.print_spec) {
+            writeln!(io::stdout(), "{}", spec.replace('\n', " ").trim())
+                .map_err(|error| Failure::io("print the spec", &error))?;
+        }
         let mut message = format!(
             "{file} is complete and correct: {} bytes, last zxid {}",
             verified.size_bytes, verified.header.zxid

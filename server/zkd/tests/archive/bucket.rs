@@ -2,6 +2,7 @@
 
 mod attempts;
 mod faults;
+mod policies;
 mod proxy;
 
 use std::fs;

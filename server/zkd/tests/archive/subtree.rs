@@ -73,9 +73,15 @@ fn a_subtree_is_restored_once_through_a_follower_and_continues_after_a_quota() {
     client.call(raw::delete("/load/queue/n-0000000000")).unwrap();
     assert_eq!(client.call(raw::create("/load/queue/n-", "", 2)), raw::created("/load/queue/n-0000001151"));
 
+    client.call(raw::set("/load/queue/n-0000000001", "changed")).unwrap();
+
     members[follower].kill().unwrap();
     members[follower].start().unwrap();
-    assert_eq!(counts(&restore(&file, queue)), [602, 0, 1]);
+    let resumed = restore(&file, queue);
+    assert_eq!(counts(&resumed), [602, 0, 1]);
+    // The first attempt has handled this node. Neither the deleted nor the ephemeral one differs.
+    assert_eq!(resumed.report["subtree"]["differingPaths"], serde_json::json!(["/load/queue/n-0000000001"]));
+    assert!(resumed.message().contains("--overwrite"), "{}", resumed.message());
     let again = restore(&temp.path().join("deleted.zks"), queue);
     assert_eq!((counts(&again), &again.report["subtree"]["alreadyDone"]), ([602, 0, 1], &true.into()));
     restore(&file, "--path /kept --token first").failed("InvalidRequest", "new token");
@@ -84,7 +90,7 @@ fn a_subtree_is_restored_once_through_a_follower_and_continues_after_a_quota() {
     assert_eq!(raw::stat_of(client.call(raw::set("/load/queue", "new"))).num_children, CHILDREN);
 
     client.call(raw::watching(raw::get("/load/queue"))).unwrap();
-    assert_eq!(counts(&restore(&file, "--path / --token second --overwrite"))[..2], [9, 1]);
+    assert_eq!(counts(&restore(&file, "--path / --token second --overwrite"))[..2], [9, 2]);
     assert_eq!(client.event().1.kind, EventKind::NodeDataChanged);
     let mut owner = authenticated(members.client(leader));
     assert_eq!(raw::data_of(owner.call(raw::get("/secret"))).0, "secret");

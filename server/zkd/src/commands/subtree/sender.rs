@@ -1,6 +1,7 @@
 //! Sends the nodes of a subtree to a member. Only one batch is in flight, so the writes of clients wait for at most one.
 
 use std::io::{self, Write as _};
+use std::mem;
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
@@ -27,7 +28,7 @@ pub(super) struct Sender {
     ensemble_id: String,
     batch: RestoreBatch,
     batch_bytes: usize,
-    /// The number of further nodes that an earlier attempt has handled.
+    /// The number of nodes that earlier attempts have handled. They are only compared, in batches of their own.
     handled: u64,
     pub summary: SubtreeSummary,
 }
@@ -46,13 +47,20 @@ impl Sender {
             batch: RestoreBatch { request, source: None, position: 0, nodes: Vec::new(), is_last: false },
             batch_bytes: 0,
             handled: 0,
-            // A dry run without nodes is the query for the progress.
-            summary: SubtreeSummary { dry_run: true, ..SubtreeSummary::default() },
+            summary: SubtreeSummary::default(),
         };
-        let RestoreSubtreeResponse { position, created, overwritten, skipped, done, .. } = sender.call()?;
-        (sender.handled, sender.batch.position) = (position, position);
-        sender.summary =
-            SubtreeSummary { created, overwritten, skipped, already_done: done, dry_run, paths: Vec::new() };
+        // A dry run without nodes is the query for the progress.
+        let RestoreSubtreeResponse { position, created, overwritten, skipped, done, .. } =
+            sender.call(true)?;
+        sender.handled = position;
+        sender.summary = SubtreeSummary {
+            created,
+            overwritten,
+            skipped,
+            already_done: done,
+            dry_run,
+            ..SubtreeSummary::default()
+        };
         Ok(sender)
     }
 
@@ -61,10 +69,6 @@ impl Sender {
     }
 
     pub fn push(&mut self, node: SnapshotNode) -> Outcome<()> {
-        if self.handled > 0 {
-            self.handled -= 1;
-            return Ok(());
-        }
         // A full batch is sent only when another node follows, so the last batch is never empty.
         if self.batch.nodes.len() == RestoreBatch::NODES_MAX || self.batch_bytes >= RestoreBatch::FULL_BYTES {
             self.send()?;
@@ -72,6 +76,9 @@ impl Sender {
         let node = RestoreNode::from(node);
         self.batch_bytes += node.size_hint();
         self.batch.nodes.push(node);
+        if self.batch.position + self.batch.nodes.len() as u64 == self.handled {
+            self.send()?;
+        }
         Ok(())
     }
 
@@ -81,28 +88,58 @@ impl Sender {
     }
 
     fn send(&mut self) -> Outcome<()> {
-        let answer = self.call()?;
+        if self.batch.position >= self.handled {
+            self.restore()?;
+        } else if !self.batch.request.overwrite {
+            let missing = self.call(true)?.changed;
+            self.find_differing(&missing)?;
+        }
+        self.batch.position += self.batch.nodes.len() as u64;
+        self.batch.nodes.clear();
+        self.batch_bytes = 0;
+        Ok(())
+    }
+
+    fn restore(&mut self) -> Outcome<()> {
+        let answer = self.call(self.summary.dry_run)?;
         let summary = &mut self.summary;
         let total = |before, now| if summary.dry_run { before + now } else { now };
         summary.created = total(summary.created, answer.created);
         summary.overwritten = total(summary.overwritten, answer.overwritten);
         summary.skipped = total(summary.skipped, answer.skipped);
-        self.batch.position += self.batch.nodes.len() as u64;
-        self.batch_bytes = 0;
-        for (node, _) in self.batch.nodes.drain(..).zip(answer.changed).filter(|(_, changed)| *changed) {
+        for (node, _) in self.batch.nodes.iter().zip(&answer.changed).filter(|(_, changed)| **changed) {
             if summary.dry_run {
                 // A reader that stopped early, such as head, is not an error.
                 let _ = writeln!(io::stdout(), "{}", node.path);
             }
-            summary.add_path(node.path);
+            summary.add_path(node.path.clone());
+        }
+        self.find_differing(&answer.changed)
+    }
+
+    /// Notes the nodes of the batch that only `--overwrite` would change. A dry run finds them, so older members can too.
+    fn find_differing(&mut self, changed: &[bool]) -> Outcome<()> {
+        if self.batch.request.overwrite || !changed.contains(&false) {
+            return Ok(());
+        }
+        let token = rand::random::<u128>().to_string();
+        let overwriting = RestoreRequest { token, overwrite: true, ..self.batch.request.clone() };
+        let own = mem::replace(&mut self.batch.request, overwriting);
+        let answer = self.call(true);
+        self.batch.request = own;
+        for ((node, changed), would_change) in self.batch.nodes.iter().zip(changed).zip(answer?.changed) {
+            if would_change && !changed {
+                eprintln!("differs: {}", node.path);
+                self.summary.add_differing(node.path.clone());
+            }
         }
         Ok(())
     }
 
-    fn call(&mut self) -> Outcome<RestoreSubtreeResponse> {
+    fn call(&mut self, dry_run: bool) -> Outcome<RestoreSubtreeResponse> {
         let chunk = |part: &[u8]| RestoreSubtreeChunk {
             ensemble_id: self.ensemble_id.clone(),
-            dry_run: self.summary.dry_run,
+            dry_run,
             batch: part.to_vec(),
         };
         let chunks: Vec<_> = self.batch.encode().chunks(CHUNK_BYTES).map(chunk).collect();

@@ -17,17 +17,41 @@ pub struct SubtreeSummary {
     pub dry_run: bool,
     /// The first paths that this attempt has created or overwritten.
     pub paths: Vec<String>,
+    /// The number of existing nodes that were skipped although their data or ACL differ, and the first of them.
+    pub differing: u64,
+    pub differing_paths: Vec<String>,
 }
 
 impl SubtreeSummary {
     pub(super) fn add_path(&mut self, path: String) {
-        if self.paths.len() < PATHS_MAX && self.paths.iter().map(String::len).sum::<usize>() < PATHS_BYTES_MAX
-        {
-            self.paths.push(path);
+        push_if_room(&mut self.paths, path);
+    }
+
+    pub(super) fn add_differing(&mut self, path: String) {
+        self.differing += 1;
+        push_if_room(&mut self.differing_paths, path);
+    }
+
+    /// Removes a path from the longer list, to shorten a report.
+    pub fn pop_path(&mut self) -> Option<String> {
+        if self.differing_paths.len() > self.paths.len() {
+            self.differing_paths.pop()
+        } else {
+            self.paths.pop()
         }
     }
 
     pub(super) fn message(&self, path: &str) -> String {
+        match self.differing {
+            0 => self.counts(path),
+            differing => format!(
+                "{}. The data or the ACL of {differing} skipped nodes differ from the backup: to replace them, use --overwrite with a new token",
+                self.counts(path)
+            ),
+        }
+    }
+
+    fn counts(&self, path: &str) -> String {
         let Self { created, overwritten, skipped, .. } = self;
         if self.dry_run && !self.already_done {
             return format!(
@@ -48,6 +72,14 @@ impl SubtreeSummary {
             "alreadyDone": self.already_done,
             "dryRun": self.dry_run,
             "paths": self.paths,
+            "differing": self.differing,
+            "differingPaths": self.differing_paths,
         })
+    }
+}
+
+fn push_if_room(paths: &mut Vec<String>, path: String) {
+    if paths.len() < PATHS_MAX && paths.iter().map(String::len).sum::<usize>() < PATHS_BYTES_MAX {
+        paths.push(path);
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use zke_kit::stores::signed_request;
 use zke_test_ca::{Certified, for_hosts};
 
 /// A request or an answer.
@@ -29,6 +30,18 @@ impl Message {
         let mut stream = TcpStream::connect(server).unwrap();
         self.write(&mut stream).unwrap();
         Message::read(stream, u64::MAX).unwrap()
+    }
+
+    /// Sends the method, the path and the text of this request with a new signature, because the old one covers the headers.
+    pub fn send_without_headers(&self, server: SocketAddr) -> Message {
+        let [method, path, ..] = self.head.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{}", self.head)
+        };
+        let request = signed_request(method, &format!("http://{server}{path}"));
+        let body = request.args(["--json", &String::from_utf8_lossy(&self.body)]).output().unwrap();
+        let mut answer = Message::answer(200, &body);
+        answer.head += "etag: 1\r\n";
+        answer
     }
 
     /// Shortens the body and its announced length, so that the message stays valid HTTP.

@@ -1,0 +1,200 @@
+//! Decides which backups of a listing are old enough to be deleted. Pure.
+//!
+//! Each ensemble is counted alone, and always keeps its newest backup. A file with a flaw is neither counted nor deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use jiff::{Span, SpanRelativeTo};
+
+use crate::catalog::Listed;
+use crate::error::{Error, ErrorKind};
+use crate::manifest::Purpose;
+
+// No doc comment: clap would show it as the description of the command.
+#[derive(Debug, Clone, Default, Args)]
+pub struct Retention {
+    /// Keep this number of the newest backups
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub keep_last: Option<u32>,
+    /// Keep all backups up to this age, for example 36h or 30d
+    #[arg(long = "keep-within", value_name = "TIME", value_parser = age_ms)]
+    pub keep_within_ms: Option<i64>,
+    /// Delete only backups of this ensemble
+    #[arg(long, value_name = "NAMESPACE/NAME|ID")]
+    pub of: Option<String>,
+    /// Delete backups of all ensembles at the destination. Each is counted alone
+    #[arg(long, conflicts_with = "of")]
+    pub all_ensembles: bool,
+    /// Also delete old safety backups, saved lost writes, and the last backup of each earlier id of a ZkEnsemble
+    #[arg(long)]
+    pub include_protected: bool,
+}
+
+/// The decision about one backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fate {
+    /// The count or the age keeps it.
+    Kept,
+    /// It is kept for this other reason.
+    Protected(String),
+    Expired,
+}
+
+impl Retention {
+    /// Refuses a request that has no rule.
+    pub fn check(&self) -> Result<(), Error> {
+        if self.keep_last.is_none() && self.keep_within_ms.is_none() {
+            return Err(refusal("say which backups stay, with --keep-last, --keep-within or both"));
+        }
+        Ok(())
+    }
+
+    /// Returns the fate of each selected backup. The listing and the result have the oldest first.
+    pub fn apply<'a>(&self, listing: &'a [Listed], now_ms: i64) -> Result<Vec<(&'a Listed, Fate)>, Error> {
+        self.check()?;
+        let (mut counts, mut ids, mut fates) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        for backup in self.select(listing)?.into_iter().rev() {
+            let protected = |reason: &str| Fate::Protected(reason.to_owned());
+            let age_ms = now_ms.saturating_sub(backup.created_ms);
+            let fate = if backup.is_nested() {
+                protected("it belongs to a destination below this one")
+            } else if let Some(flaw) = &backup.flaw {
+                protected(&flaw.message)
+            } else if age_ms < 0 {
+                protected("its time is in the future")
+            } else {
+                let is_regular = backup.purpose == Purpose::Regular;
+                let count = counts.entry(backup.owner()).or_insert(0);
+                let newer = *count;
+                *count += u32::from(is_regular);
+                let is_last_of_id = is_regular && ids.insert(&backup.ensemble_id);
+                match backup.purpose {
+                    _ if self.keeps(newer, age_ms) => Fate::Kept,
+                    _ if newer == 0 => protected("its ensemble has no newer backup"),
+                    _ if self.include_protected => Fate::Expired,
+                    _ if is_last_of_id => protected("it is the last backup of its ensemble id"),
+                    Purpose::Regular => Fate::Expired,
+                    Purpose::Safety => protected("it is a safety backup"),
+                    Purpose::LostWrites => protected("it holds lost writes"),
+                    Purpose::Unknown => protected("a newer version has made it for a special purpose"),
+                }
+            };
+            fates.push((backup, fate));
+        }
+        fates.reverse();
+        Ok(fates)
+    }
+
+    fn keeps(&self, newer: u32, age_ms: i64) -> bool {
+        self.keep_last.is_some_and(|last| newer < last)
+            || self.keep_within_ms.is_some_and(|within| age_ms <= within)
+    }
+
+    fn select<'a>(&self, listing: &'a [Listed]) -> Result<Vec<&'a Listed>, Error> {
+        let good = || listing.iter().filter(|backup| backup.flaw.is_none() && !backup.is_nested());
+        let owners = Vec::from_iter(BTreeSet::from_iter(good().filter_map(Listed::owner))).join(", ");
+        let names = BTreeSet::from_iter(good().map(|backup| &backup.ensemble));
+        match &self.of {
+            Some(of) if !names.is_empty() && !good().any(|backup| backup.is_of(of)) => {
+                Err(refusal(&format!("the destination has no backup of {of}, only of {owners}")))
+            }
+            Some(of) => Ok(listing.iter().filter(|backup| backup.is_of(of)).collect()),
+            None if names.len() > 1 && !self.all_ensembles => Err(refusal(&format!(
+                "the destination has backups of {owners}; choose one with --of, or add --all-ensembles"
+            ))),
+            None => Ok(listing.iter().collect()),
+        }
+    }
+}
+
+fn refusal(reason: &str) -> Error {
+    Error::new(ErrorKind::InvalidRequest, format!("nothing was deleted: {reason}"))
+}
+
+fn age_ms(text: &str) -> Result<i64, &'static str> {
+    let age = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let age_ms = age.ok().and_then(|age| i64::try_from(age.as_millis()).ok());
+    age_ms.filter(|ms| *ms > 0).ok_or("write a positive number and a unit, for example 36h, 30d or 8w")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::{Flaw, FlawKind};
+
+    fn backup(created_ms: i64, name: &str, id: u8) -> Listed {
+        Listed {
+            path: format!("{id:032x}/{created_ms}.zks"),
+            created_ms,
+            size_bytes: 1,
+            ensemble: Some(name.to_owned()).filter(|name| !name.is_empty()),
+            ensemble_id: Some(id.to_string()),
+            zxid: None,
+            purpose: Purpose::Regular,
+            artifact: None,
+            flaw: None,
+        }
+    }
+
+    fn keep(keep_last: Option<u32>, keep_within_ms: Option<i64>) -> Retention {
+        Retention { keep_last, keep_within_ms, ..Retention::default() }
+    }
+
+    /// Returns the times of the backups that have expired at the time 10.
+    fn expired(rules: Retention, listing: &[Listed]) -> Option<Vec<i64>> {
+        let fates = rules.apply(listing, 10).ok()?.into_iter();
+        Some(fates.filter(|(_, fate)| *fate == Fate::Expired).map(|(backup, _)| backup.created_ms).collect())
+    }
+
+    #[test]
+    fn a_backup_stays_if_either_rule_keeps_it_or_it_is_the_newest() {
+        let listing = [1, 2, 3, 4].map(|time| backup(time, "a/zk", 1));
+        assert_eq!(expired(keep(Some(2), None), &listing), Some(vec![1, 2]));
+        assert_eq!(expired(keep(Some(2), Some(8)), &listing), Some(vec![1]));
+        assert_eq!(expired(keep(Some(3), Some(1)), &listing), Some(vec![1]));
+        assert_eq!(
+            expired(Retention { include_protected: true, ..keep(None, Some(1)) }, &listing),
+            Some(vec![1, 2, 3])
+        );
+        assert_eq!(expired(keep(None, None), &listing), None);
+        assert_eq!(
+            ["1d", "0s", "-1d", "30"].map(|text| age_ms(text).ok()),
+            [Some(86_400_000), None, None, None]
+        );
+    }
+
+    #[test]
+    fn special_backups_neither_expire_nor_displace_others() {
+        let flaw = Some(Flaw { kind: FlawKind::Unreadable, message: String::new() });
+        let special = |time| {
+            let plain = backup(time, "a/zk", 2);
+            [
+                Listed { purpose: Purpose::Safety, ..plain.clone() },
+                Listed { flaw: flaw.clone(), ..plain.clone() },
+                Listed { path: format!("other/{}", plain.path), ..plain },
+            ]
+        };
+        let regular = [(2, 1), (3, 1), (4, 2), (5, 2)].map(|(time, id)| backup(time, "a/zk", id));
+        let listing = [&special(1)[..], &regular, &special(6), &[backup(99, "a/zk", 2)]].concat();
+        assert_eq!(expired(keep(Some(1), None), &listing), Some(vec![2, 4]));
+        assert_eq!(
+            expired(Retention { include_protected: true, ..keep(Some(1), None) }, &listing),
+            Some(vec![1, 2, 3, 4])
+        );
+    }
+
+    #[test]
+    fn backups_of_another_ensemble_are_deleted_only_on_request() {
+        let listing = [(1, "a/zk", 1), (2, "a/zk", 1), (3, "", 2), (4, "", 2)]
+            .map(|(time, name, id)| backup(time, name, id));
+        let of =
+            |name: &str| expired(Retention { of: Some(name.to_owned()), ..keep(Some(1), None) }, &listing);
+        assert_eq!(["a/zk", "2", "b/zk"].map(of), [Some(vec![1]), Some(vec![3]), None]);
+        assert_eq!(expired(keep(Some(1), None), &listing), None);
+        assert_eq!(
+            expired(Retention { all_ensembles: true, ..keep(Some(1), None) }, &listing),
+            Some(vec![1, 3])
+        );
+    }
+}

@@ -1,0 +1,53 @@
+//! `zkd list`: prints the backups at a destination. `zke` runs it in a pod to see those on a claim.
+
+use std::io::{self, Write as _};
+
+use clap::Args;
+use serde_json::json;
+use zke_backups::{Listed, Location, StoreArgs};
+
+use super::ReportTo;
+use super::report::{Failure, Outcome, Report};
+use super::volume::Volume;
+
+#[derive(Debug, Clone, Args)]
+pub struct List {
+    #[command(flatten)]
+    destination: Destination,
+    #[command(flatten)]
+    pub(super) report: ReportTo,
+}
+
+// No doc comment: clap would show it as the description of the command.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Destination {
+    /// The folder for archives, or s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(value_name = "DIR|URL")]
+    location: Location,
+    #[command(flatten)]
+    volume: Volume,
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+impl List {
+    pub(super) fn run(&self) -> Outcome<Report> {
+        let (listing, report) = self.destination.list()?;
+        for (number, backup) in (1..).zip(&listing) {
+            let mut line = json!(backup);
+            // Kubernetes drops the beginning of a long log. The numbers show that.
+            line["number"] = json!(number);
+            writeln!(io::stdout(), "{line}").map_err(|error| Failure::io("print the list", &error))?;
+        }
+        Ok(report)
+    }
+}
+
+impl Destination {
+    pub(super) fn list(&self) -> Outcome<(Vec<Listed>, Report)> {
+        let access = self.store.load()?;
+        let listing = self.volume.list(&self.location, &access)?;
+        let report = Report::succeeded(format!("found {} backups in {}", listing.len(), self.location));
+        Ok((listing, Report { warning: access.endpoint_warning(&self.location), ..report }))
+    }
+}
