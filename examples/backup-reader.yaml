@@ -23,4 +23,5 @@ spec:
     - {name: backup, mountPath: /backup, readOnly: true}
   volumes:
   - name: backup
-    persistentVolumeClaim: {claimName: zk-backups, readOnly: true}
+    # Only the mount is read-only. With SELinux, a read-only volume keeps its writer's label, and cannot be read.
+    persistentVolumeClaim: {claimName: zk-backups}

@@ -102,8 +102,12 @@ impl Restore {
 }
 
 impl ZkBackup {
-    /// Returns the archive, if the backup has succeeded.
+    /// Returns the archive, if the backup or the original of this copy has succeeded.
     pub fn archive(&self) -> Option<StoredArchive> {
+        self.archive_in_status().or_else(|| self.archive_of_original())
+    }
+
+    fn archive_in_status(&self) -> Option<StoredArchive> {
         let status = self.status.as_ref().filter(|status| status.phase == Some(BackupPhase::Succeeded))?;
         let artifact = status.artifact.as_ref()?;
         Some(StoredArchive {

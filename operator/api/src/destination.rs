@@ -10,6 +10,8 @@ use crate::{AzureStore, S3Store, SecretRef, StoreAccess, name, store};
 
 /// The key in the Secret of `encryption.secretRef`.
 pub const ENCRYPTION_KEY: &str = "key.txt";
+/// The addresses at which a pod gets its identity. Servers of 0.2.0 do not exclude them by themselves.
+const NOT_THROUGH_PROXY: &str = "169.254.0.0/16,fd00:ec2::/32";
 
 /// Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -47,6 +49,12 @@ impl Destination {
         Some(format!("{}/{}", self.bucket_url()?, self.folder()).trim_end_matches('/').to_owned())
     }
 
+    /// Returns the destination as an argument of `zke`: its URL, or `pvc://CLAIM/FOLDER`.
+    pub fn address(&self) -> String {
+        let on_claim = || format!("pvc://{}/{}", self.claim().unwrap_or_default(), self.folder());
+        self.url().unwrap_or_else(|| on_claim().trim_end_matches('/').to_owned())
+    }
+
     /// Returns the prefix or the `subPath`, without a final `/`. It may be empty.
     pub fn folder(&self) -> &str {
         let folder = self.persistent_volume_claim.as_ref().and_then(|claim| claim.sub_path.as_deref());
@@ -66,9 +74,27 @@ impl Destination {
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         let s3 = self.s3.as_ref().map(|s3| &s3.store);
         let azure = self.azure.as_ref().map(|azure| &azure.store);
+        let endpoint = |s3: &S3Store| match s3.virtual_hosted {
+            Some(true) => Some(store::virtual_host(s3.endpoint.as_ref()?, &s3.bucket)),
+            _ => s3.endpoint.clone(),
+        };
+        let kms_key = s3.and_then(|s3| s3.kms_key_id.clone());
+        let proxy = self.access().and_then(|access| access.proxy.clone());
+        let [proxy_url, proxy_excludes] = match azure {
+            None => ["AWS_PROXY_URL", "AWS_PROXY_EXCLUDES"],
+            Some(_) => ["AZURE_PROXY_URL", "AZURE_PROXY_EXCLUDES"],
+        };
         let all = [
             ("AWS_REGION", s3.and_then(|s3| s3.region.clone())),
-            ("AWS_ENDPOINT_URL", s3.and_then(|s3| s3.endpoint.clone())),
+            ("AWS_ENDPOINT_URL", s3.and_then(endpoint)),
+            (
+                "AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
+                s3.and_then(|s3| s3.virtual_hosted).map(|it| it.to_string()),
+            ),
+            ("AWS_SERVER_SIDE_ENCRYPTION", kms_key.as_ref().map(|_| "aws:kms".to_owned())),
+            ("AWS_SSE_KMS_KEY_ID", kms_key),
+            (proxy_excludes, proxy.as_ref().map(|_| NOT_THROUGH_PROXY.to_owned())),
+            (proxy_url, proxy),
             ("AZURE_STORAGE_ACCOUNT_NAME", azure.map(|azure| azure.account.clone())),
             ("AZURE_STORAGE_ENDPOINT", azure.and_then(|azure| azure.endpoint.clone())),
         ];

@@ -12,6 +12,7 @@ mod bootstrap;
 pub mod client_error;
 mod client_tls;
 pub mod condition;
+pub mod copy;
 mod crd;
 mod destination;
 mod duration;
@@ -34,6 +35,7 @@ pub mod request;
 mod resources;
 mod restore;
 mod schedule;
+mod selinux;
 mod server;
 mod services;
 mod status;
@@ -82,9 +84,10 @@ pub use restore::{
     ZkRestoreSpec, ZkRestoreStatus,
 };
 pub use schedule::{
-    ActiveBackup, BackupRetention, BackupTemplate, RetentionRule, Verification, Verify, ZkBackupSchedule,
-    ZkBackupScheduleSpec, ZkBackupScheduleStatus,
+    ActiveBackup, BackupRetention, BackupTemplate, FoundBackups, RetentionRule, Survey, Verification, Verify,
+    ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus,
 };
+pub use selinux::share_selinux_level;
 pub use server::{Console, FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};
 pub use services::{ClientService, ClientServiceType, ExternalEndpoint, Services, TrafficPolicy};
 pub use status::{
@@ -92,7 +95,7 @@ pub use status::{
     RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,
 };
 pub use storage::{Retention, RetentionPolicy, Storage};
-pub use store::{AzureStore, S3Store, STORE_CA_KEY, StoreAccess};
+pub use store::{AzureStore, S3Store, STORE_CA_KEY, StoreAccess, virtual_host};
 pub use tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
 pub use user::{Authentication, PasswordRef, ZkUser, ZkUserSpec, ZkUserStatus};
 

@@ -184,6 +184,13 @@ pub struct RestoredSubtree {
     pub dry_run: bool,
     /// The first of the paths. For a dry run, the log of the Job has all of them.
     pub paths: Vec<String>,
+    /// Number of existing nodes that were skipped although their data or ACL differ. spec.overwrite replaces them.
+    /// Absent if the server is of 0.2.0, which does not compare them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub differing: Option<u64>,
+    /// The first paths of these nodes. The log of the Job has all of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub differing_paths: Vec<String>,
 }
 
 /// The ensemble's record of a restore of its whole tree. It outlives the ZkRestore.

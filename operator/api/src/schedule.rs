@@ -113,6 +113,38 @@ pub struct Verification {
     pub nodes: Option<u64>,
 }
 
+/// The last listing of the destination. A Job makes it after each successful backup, and at least once a day.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Survey {
+    /// Time at which the Job was created.
+    pub time: Time,
+    /// Digest of the destination and the ID of the ensemble. After a change, the destination is listed again.
+    pub revision: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<FoundBackups>,
+}
+
+/// The backups at the destination. Absent if the listing has failed: the condition UnmanagedBackups then says why.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub struct FoundBackups {
+    /// Number of backups that the retention of this schedule does not cover.
+    pub unmanaged: u64,
+    /// Their total size.
+    pub unmanaged_bytes: u64,
+    /// Paths of the newest of them, relative to the destination.
+    pub newest_unmanaged: Vec<String>,
+    /// Number of them that belong to an ensemble with another namespace or name.
+    pub of_other_ensembles: u64,
+    /// Number of them that are damaged, cannot be read or have no manifest.
+    pub unreadable: u64,
+    /// Number of backups with the namespace and the name of the ensemble that are older than the ensemble.
+    pub earlier: u64,
+    /// Path of the newest of those, except safety backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest_earlier: Option<String>,
+}
+
 /// Retention of the backups of this schedule. keepLast and keepWithin apply only to successful backups; when neither is
 /// set, all successful backups are kept. The newest successful backup of each ensembleID is always kept, except by
 /// whenDeleted: Delete. After a change of keepLast, keepWithin, schedule or timeZone, the earlier values also keep
@@ -211,6 +243,9 @@ pub struct ZkBackupScheduleStatus {
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_verification: Option<Verification>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destination: Option<Survey>,
 
     /// The present settings for the retention, and up to seven earlier ones. A backup is deleted
     /// only if none of them keeps it. Remove this field to apply a change at once.

@@ -27,8 +27,23 @@ pub struct S3Store {
     #[schemars(schema_with = "endpoint")]
     pub endpoint: Option<String>,
 
+    /// If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`. Write the endpoint without the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub virtual_hosted: Option<bool>,
+
+    /// ID or ARN of the KMS key that each write names, for a bucket whose policy requires that.
+    #[serde(default, rename = "kmsKeyID", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "kms_key")]
+    pub kms_key_id: Option<String>,
+
     #[serde(flatten)]
     pub access: StoreAccess,
+}
+
+/// Returns the virtual-hosted address of a bucket. `zkd` needs it as its endpoint.
+pub fn virtual_host(endpoint: &str, bucket: &str) -> String {
+    let bucket = format!("://{bucket}.");
+    endpoint.trim_end_matches('/').replacen(&bucket, "://", 1).replacen("://", &bucket, 1)
 }
 
 /// A container of Azure Blob Storage.
@@ -52,7 +67,7 @@ pub struct AzureStore {
     pub access: StoreAccess,
 }
 
-/// The identity of the Jobs that use a bucket, and the CA that they trust.
+/// The identity of the Jobs that use a bucket, the CA that they trust, and their proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.credentialsSecretRef) != has(self.serviceAccountName)")
@@ -71,6 +86,11 @@ pub struct StoreAccess {
     /// Secret whose key ca.crt holds the private CA of the endpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretRef>,
+
+    /// URL of the HTTP proxy through which the Jobs reach the store, for example `http://proxy.example:3128`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "proxy")]
+    pub proxy: Option<String>,
 }
 
 fn bucket(_: &mut SchemaGenerator) -> Schema {
@@ -90,6 +110,18 @@ fn account(_: &mut SchemaGenerator) -> Schema {
 fn endpoint(_: &mut SchemaGenerator) -> Schema {
     let message = "endpoint must begin with https:// or http://, and have no user, password or query";
     name::schema(253, "^https?://[^/@?#$ ][^@?#$ ]*$", message)
+}
+
+fn proxy(_: &mut SchemaGenerator) -> Schema {
+    name::schema(
+        253,
+        "^https?://[^/@?#$ ]+/?$",
+        "proxy must begin with http:// or https://, and have no user, password or path",
+    )
+}
+
+fn kms_key(_: &mut SchemaGenerator) -> Schema {
+    name::schema(512, "^[-A-Za-z0-9_:/.]+$", "kmsKeyID must be the ID, the alias or the ARN of a key")
 }
 
 pub(crate) fn prefix(_: &mut SchemaGenerator) -> Schema {

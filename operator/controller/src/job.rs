@@ -5,6 +5,7 @@
 
 pub mod archive;
 pub mod check;
+pub mod claims;
 pub mod destination;
 pub mod memory;
 pub mod objects;
@@ -66,10 +67,10 @@ pub fn pod(
     pod
 }
 
-/// Mounts the claim that the command of the pod reads or writes.
+/// Mounts the claim that the command of the pod reads or writes. Only the mount is read-only: see [`claims`].
 pub fn mount_claim(pod: &mut PodSpec, claim: &str, path: &str, mount: Mount) {
     let (name, read_only) = ("backup".to_owned(), (mount == Mount::ReadOnly).then_some(true));
-    let source = PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only };
+    let source = PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only: None };
     let volume = Volume { name: name.clone(), persistent_volume_claim: Some(source), ..Volume::default() };
     pod.volumes.get_or_insert_default().push(volume);
     let container = &mut pod.containers[0];

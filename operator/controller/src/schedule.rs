@@ -5,11 +5,13 @@
 //! between, it finds the backup again. Backups are removed by deleting their ZkBackup, and only after the status is
 //! written.
 
+mod after_restore;
 pub mod metrics;
 mod observe;
 mod ownership;
 mod rules;
 mod status;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -28,7 +30,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource, ResourceExt};
 use zke_api::{
     ExtraMetadata, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus,
-    ZkBackupSpec,
+    ZkBackupSpec, ZkEnsemble,
 };
 use zke_plan::retention::{Retention, expired_backups};
 use zke_plan::schedule::{
@@ -72,12 +74,31 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
         namespaces.iter().map(|namespace| watches::controller(client, *namespace)).collect();
     let _gauges = context.metrics.watch(GAUGES, controllers.iter().map(Controller::store).collect());
     let controllers = controllers.into_iter().zip(namespaces).map(|(controller, namespace)| {
+        let (schedules, ensembles) =
+            (controller.store(), watches::objects::<DeserializeGuard<ZkEnsemble>>(client, *namespace, ""));
+        let controller = controller.watches_stream(ensembles, move |ensemble| {
+            ensemble.0.map(|ensemble| woken_by(&ensemble, &schedules.state())).unwrap_or_default()
+        });
         controller.watches_stream(changes::<ZkBackup>(client, *namespace, SCHEDULE_LABEL), |backup| {
             let name = backup.meta().labels.as_ref()?.get(SCHEDULE_LABEL)?;
             Some(ObjectRef::new(name).within(&backup.namespace()?))
         })
     });
     driver::run(Schedules::default(), controllers.collect(), context).await;
+}
+
+/// Returns the schedules that may have to back up this ensemble now.
+fn woken_by(ensemble: &ZkEnsemble, schedules: &[Arc<Guarded>]) -> Vec<ObjectRef<Guarded>> {
+    let is_woken = |schedule: &ZkBackupSchedule| {
+        schedule.metadata.namespace == ensemble.metadata.namespace
+            && schedule.spec.ensemble_ref.name == ensemble.name_any()
+            && ensemble.status.as_ref().is_some_and(|status| after_restore::may_be_due(schedule, status))
+    };
+    schedules
+        .iter()
+        .filter(|it| it.0.as_ref().is_ok_and(is_woken))
+        .map(|it| ObjectRef::from_obj(&**it))
+        .collect()
 }
 
 #[derive(Default)]
@@ -171,6 +192,10 @@ impl Run<'_> {
         };
         timetable.suspend |= observation.hibernates;
         let mut turn = turn(&timetable, &progress(schedule, &observation), now);
+        let mut extra = after_restore::due(schedule, &observation).filter(|_| turn == ScheduleAction::Rest);
+        if extra.take_if(|due| *due <= now).is_some() {
+            turn = ScheduleAction::Start(Timestamp::from_second(now.as_second()).unwrap_or(now));
+        }
         if let ScheduleAction::Start(slot) = turn {
             match self.start(slot, &observation.inherited).await? {
                 Some(backup)
@@ -184,18 +209,26 @@ impl Run<'_> {
         }
         let next = next_slot(&timetable, now);
         let mut status = status::next(schedule, &observation, turn, next, finalizer_error, now);
-        let verification =
-            verify::State::advance(&self.context.client, schedule, observation.newest_success(), now).await;
-        verification.report(schedule, &mut status, now);
         let mut expired = backups_to_delete(schedule, &timetable, &observation, now);
         let delayed = rules::delay(&mut status.retention_rules, &expired, schedule, &observation, now);
-        expired.retain(|name| !delayed.contains_key(name) && !verification.reads(name));
+        expired.retain(|name| !delayed.contains_key(name));
+        let survey =
+            survey::State::advance(&self.context.client, schedule, &observation, &expired, now).await;
+        survey.report(schedule, &observation.ensemble, &mut status, now);
+        // An empty ensemble must not look verified before the backups of an earlier one are reported.
+        let newest = observation.newest_success().filter(|_| !survey.is_running());
+        let verification = verify::State::advance(&self.context.client, schedule, newest, now).await;
+        verification.report(schedule, &mut status, now);
+        expired.retain(|name| !verification.reads(name));
         status::report_delayed(&mut status, &delayed, now);
         self.write(&status).await?;
         self.prune(observation.removable(&expired, now)).await?;
-        let pause =
-            requeue_after(&timetable, turn, &observation, now, Timestamp::now()).min(verification.pause());
-        Ok(Action::requeue(delayed.values().map(|deletion| until(*deletion, now)).fold(pause, Duration::min)))
+        let pause = requeue_after(&timetable, turn, &observation, now, Timestamp::now())
+            .min(verification.pause())
+            .min(survey.pause());
+        Ok(Action::requeue(
+            delayed.values().chain(&extra).map(|due| until(*due, now)).fold(pause, Duration::min),
+        ))
     }
 
     /// Makes a deleted schedule an owner of its backups if its spec asks for their deletion, and removes the finalizer.

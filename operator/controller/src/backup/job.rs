@@ -66,6 +66,8 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
     // A retry must report the archive of an earlier attempt. Older servers always do.
     variables.insert(0, variable("ZKD_BACKUP_REUSE", "true"));
     variables.extend(request.lost_writes_of.as_ref().map(|_| variable("ZKD_BACKUP_LOST_WRITES", "true")));
+    variables.push(variable("ZKD_BACKUP_OF", &format!("{}/{}", names.namespace, names.name)));
+    variables.push(variable("ZKD_BACKUP_PURPOSE", if request.is_safety { "safety" } else { "regular" }));
     if let Some(id) = &ensemble.status.ensemble_id {
         annotations.insert(ENSEMBLE_ID_ANNOTATION.to_owned(), id.clone());
         // The finalizer would not find an archive in the folder of another id.
@@ -102,7 +104,11 @@ pub fn user_of(context: &PodSecurityContext) -> JobUser {
 pub fn copy_image_and_placement(job: &mut Job, request: &Request, member: &Pod) {
     let own = job.spec.as_mut().and_then(|spec| spec.template.spec.as_mut());
     let Some((own, theirs)) = own.zip(member.spec.as_ref()) else { return };
+    let label = own.security_context.take().and_then(|context| context.se_linux_options);
     job::inherit(own, theirs);
+    // All Jobs on a claim need the same level, whatever that of this member is.
+    let context = own.security_context.get_or_insert_default();
+    context.se_linux_options = label.or(context.se_linux_options.take());
     archive::set_account(own, &request.spec.destination);
     if let Some((own, zkd)) = own.containers.first_mut().zip(server(theirs)) {
         own.image.clone_from(&zkd.image);
@@ -151,6 +157,7 @@ pub fn removal(
         Some(_) => removal_context(context, request.status.job_user.as_ref()),
         None => context,
     });
+    job::claims::prepare(&mut pod, &request.namespace, ids);
     let mut job = Outline {
         deadline_s: REMOVAL_DEADLINE_S,
         kept_s: Some(REMOVAL_KEPT_S),

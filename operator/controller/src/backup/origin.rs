@@ -1,41 +1,37 @@
-//! Recognizes a ZkBackup that was created from an export of another one, for example by Velero. Pure.
+//! Writes the annotations by which a [copy](zke_api::copy) of a ZkBackup is recognized and restored. Pure.
 //!
-//! Such a copy has the annotations of the original, but neither its uid nor its status. It must not run, because it
-//! would store later data under the old name. A manifest that a user has written has no such annotations.
+//! A copy must not run, because it would store later data under the old name. A manifest that a user has written has no
+//! such annotations.
 
 use kube::ResourceExt;
 use serde_json::{Value, json};
-use zke_api::ZkBackup;
-
-/// Annotation on a ZkBackup: its uid when the operator first saw it.
-pub const UID_ANNOTATION: &str = "zkensemble.dev/backup-uid";
-/// Annotation on a ZkBackup that has succeeded: the path of its archive, relative to the destination.
-const ARCHIVE_ANNOTATION: &str = "zkensemble.dev/archive";
+pub use zke_api::copy::UID_ANNOTATION;
+use zke_api::copy::{ARCHIVE_ANNOTATION, DETAILS_ANNOTATION, Details};
+use zke_api::{StoredArchive, ZkBackup};
 
 /// The ZkBackup from which a copy was made.
 #[derive(Clone, Debug)]
 pub struct Original {
     /// `None` if it had not succeeded when it was exported.
-    pub archive: Option<String>,
+    pub archive: Option<StoredArchive>,
 }
 
 /// Returns the original, if this ZkBackup is a copy.
 pub fn original(object: &ZkBackup) -> Option<Original> {
-    let annotations = object.annotations();
-    let is_copy =
-        annotations.get(UID_ANNOTATION).is_some_and(|uid| Some(uid) != object.metadata.uid.as_ref());
-    is_copy.then(|| Original { archive: annotations.get(ARCHIVE_ANNOTATION).cloned() })
+    object.is_copy().then(|| Original { archive: object.archive_of_original() })
 }
 
 /// Returns the merge patch that writes the annotations. `None` if they are correct, or describe the original.
 pub fn correction(object: &ZkBackup) -> Option<Value> {
-    let annotations = object.annotations();
-    let uid = object.metadata.uid.as_ref();
-    let artifact = object.status.as_ref().and_then(|status| status.artifact.as_ref());
-    let archive = artifact.map(|artifact| &artifact.path);
-    let is_correct = annotations.get(UID_ANNOTATION) == uid && annotations.get(ARCHIVE_ANNOTATION) == archive;
-    if is_correct || original(object).is_some() {
+    let describe = |StoredArchive { path, sha256, writer, memory_bytes, .. }| {
+        (path, json!(Details { sha256, writer, memory_bytes }).to_string())
+    };
+    let (path, details) = object.archive().map(describe).unzip();
+    let wanted = [(UID_ANNOTATION, object.uid()), (ARCHIVE_ANNOTATION, path), (DETAILS_ANNOTATION, details)];
+    if object.is_copy()
+        || wanted.iter().all(|(name, value)| object.annotations().get(*name) == value.as_ref())
+    {
         return None;
     }
-    Some(json!({"metadata": {"uid": uid, "annotations": {UID_ANNOTATION: uid, ARCHIVE_ANNOTATION: archive}}}))
+    Some(json!({"metadata": {"uid": object.uid(), "annotations": Value::from_iter(wanted)}}))
 }

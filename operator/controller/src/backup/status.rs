@@ -18,6 +18,8 @@ use crate::job::outcome::{self, JobFailure};
 use crate::kubernetes::events::event;
 
 const REMOVAL_BLOCKED: &str = "RemovalBlocked";
+/// The text before the warning of a Job that has succeeded.
+const WARNING: &str = ". Warning: ";
 
 pub fn next(
     request: &Request,
@@ -64,7 +66,7 @@ pub fn next(
         Verdict::Succeeded => {
             let ensemble_id = report.status.ensemble_id.clone().unwrap_or_default();
             match outcome::artifact(&observation.pods, &request.archive_path(&ensemble_id), &ensemble_id) {
-                Ok(artifact) => report.succeeded(artifact),
+                Ok(artifact) => report.succeeded(artifact, outcome::field(&observation.pods, "warning")),
                 Err(failure) => report.failed(&failure),
             }
         }
@@ -133,7 +135,8 @@ pub fn events_for_change(before: &ZkBackupStatus, after: &ZkBackupStatus) -> Opt
     if before.phase == after.phase && old.is_some_and(|old| old.reason == new.reason) {
         return None;
     }
-    let type_ = if after.phase == Some(BackupPhase::Failed) { EventType::Warning } else { EventType::Normal };
+    let warns = after.phase == Some(BackupPhase::Failed) || new.message.contains(WARNING);
+    let type_ = if warns { EventType::Warning } else { EventType::Normal };
     Some(event(type_, &new.reason, new.message))
 }
 
@@ -189,14 +192,7 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
 fn copy_message(request: &Request) -> String {
     let restore = match request.original.as_ref().and_then(|original| original.archive.as_ref()) {
         Some(archive) => {
-            let archive = request.stored(archive);
-            match request.claim() {
-                Some(claim) => format!(
-                    "To restore the original, set spec.bootstrap.restore.persistentVolumeClaim to claimName {claim} and path {}",
-                    archive.file()
-                ),
-                None => format!("To restore the original, name its archive {archive}"),
-            }
+            format!("It can be restored by its name, from the archive of the original: {archive}")
         }
         None => "The original had not succeeded when it was copied".to_owned(),
     };
@@ -219,8 +215,9 @@ impl Report<'_> {
         self.set(condition::RECONCILING, true, reason, message);
     }
 
-    fn succeeded(&mut self, artifact: zke_api::Artifact) {
-        let message = format!("{} contains the data up to zxid {}", artifact.path, artifact.zxid);
+    fn succeeded(&mut self, artifact: zke_api::Artifact, warning: Option<String>) {
+        let mut message = format!("{} contains the data up to zxid {}", artifact.path, artifact.zxid);
+        message.extend(warning.map(|warning| format!("{WARNING}{warning}")));
         self.status.artifact = Some(artifact);
         self.set_final_phase(BackupPhase::Succeeded);
         self.set(condition::READY, true, "Succeeded", message);

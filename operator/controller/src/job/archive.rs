@@ -95,8 +95,7 @@ fn add_flag(pod: &mut PodSpec, flag: &str, value: String) {
     pod.containers[0].command.get_or_insert_default().extend([flag.to_owned(), value]);
 }
 
-/// Sets the user that owns the file, and adds its groups. The `fsGroup` stays: it opens the pod's Secrets, and does not
-/// change a volume that is mounted read-only.
+/// Sets the user that owns the file, and adds its groups.
 fn run_as_writer(context: &mut PodSecurityContext, writer: &JobUser) {
     context.run_as_user = writer.run_as_user;
     context.run_as_non_root.take_if(|_| writer.run_as_user == Some(0));

@@ -231,10 +231,15 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     let Some(terminated) = terminated else {
         return Some(job_failure("PodDied", format!("pod {name} failed before it started")));
     };
-    if let Some(flag) = unknown_flag(terminated) {
+    if let Some(flag) = refused_word(terminated, "unexpected argument") {
         let message = format!(
             "the server's image has no flag {flag}: buckets, encryption and subtrees need a newer version of the ensemble"
         );
+        return Some(job_failure(IMAGE_TOO_OLD, message));
+    }
+    if let Some(command) = refused_word(terminated, "unrecognized subcommand") {
+        let message =
+            format!("the server's image has no command zkd {command}: use a newer version of the ensemble");
         return Some(job_failure(IMAGE_TOO_OLD, message));
     }
     let code = terminated.exit_code;
@@ -252,9 +257,9 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     Some(job_failure(reason, message))
 }
 
-/// Returns the flag that the parser of the command line has refused.
-fn unknown_flag(terminated: &ContainerStateTerminated) -> Option<&str> {
-    terminated.message.as_deref()?.split_once("error: unexpected argument '")?.1.split('\'').next()
+/// Returns the flag or command that the parser of the command line has refused.
+fn refused_word<'a>(terminated: &'a ContainerStateTerminated, error: &str) -> Option<&'a str> {
+    terminated.message.as_deref()?.split_once(&format!("error: {error} '"))?.1.split('\'').next()
 }
 
 fn read(terminated: &ContainerStateTerminated) -> Option<Report> {

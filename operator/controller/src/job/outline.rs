@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use zke_api::ENSEMBLE_LABEL;
 
-use crate::job::{BACKOFF_LIMIT, archive, members};
+use crate::job::{BACKOFF_LIMIT, archive, claims, members};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::inherit;
@@ -56,7 +56,10 @@ impl<'a> Outline<'a> {
     }
 
     /// Builds the Job. It inherits metadata from the ensemble, if that still exists.
-    pub fn build(self, ensemble: Option<&Ensemble>, pod: PodSpec) -> Job {
+    pub fn build(self, ensemble: Option<&Ensemble>, mut pod: PodSpec) -> Job {
+        if let Some(ensemble) = ensemble {
+            claims::prepare(&mut pod, self.namespace, ensemble.pod_ids);
+        }
         let common = [
             ("app.kubernetes.io/name", self.app),
             (MANAGED_BY_LABEL, FIELD_MANAGER),

@@ -16,6 +16,9 @@ use crate::pod::pod_template::TLS_PATH;
 use crate::restore::verdict::{Stop, Verdict, admit};
 use crate::restore::{jobs, measure};
 
+/// The number of differing nodes that a message names. The status has more.
+const NAMED_MAX: usize = 5;
+
 pub async fn advance(
     client: &Client,
     restore: &ZkRestore,
@@ -120,7 +123,8 @@ fn pod(
 
 fn success(result: &RestoredSubtree, path: &str) -> Verdict {
     let RestoredSubtree { created, overwritten, skipped, .. } = result;
-    let nodes = format!("{created} created, {overwritten} overwritten, {skipped} skipped");
+    let nodes =
+        format!("{created} created, {overwritten} overwritten, {skipped} skipped{}", differences(result));
     let (reason, message) = if result.already_done {
         (
             "Restored",
@@ -134,4 +138,15 @@ fn success(result: &RestoredSubtree, path: &str) -> Verdict {
         ("Restored", format!("the nodes of {path} are restored: {nodes}"))
     };
     Verdict::new(Succeeded, reason, message)
+}
+
+fn differences(result: &RestoredSubtree) -> String {
+    let Some(differing @ 1..) = result.differing else { return String::new() };
+    let named = &result.differing_paths[..result.differing_paths.len().min(NAMED_MAX)];
+    let more = if (named.len() as u64) < differing { ", …" } else { "" };
+    format!(
+        ". The data or the ACL of {differing} of the skipped nodes differ from the backup: {}{more}. To replace them, create \
+         another ZkRestore with overwrite: true",
+        named.join(", ")
+    )
 }

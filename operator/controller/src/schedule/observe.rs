@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
+use serde::Deserialize as _;
 use zke_api::{
     ARTIFACT_FINALIZER, BackupPhase, ExtraMetadata, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble,
-    condition,
+    ZkEnsembleStatus, condition,
 };
 use zke_plan::removal::REMOVAL_LIMIT_S;
 use zke_plan::retention::{Outcome, ScheduledBackup};
@@ -36,6 +37,10 @@ pub struct Observation {
     pub missing: Option<JobFailure>,
     /// The metadata that new backups inherit from the ensemble.
     pub inherited: ExtraMetadata,
+    /// The status of the ensemble. It is empty if that is missing or cannot be read.
+    pub ensemble: ZkEnsembleStatus,
+    /// The time at which a ZkRestore last changed a subtree of the ensemble.
+    pub subtree_restored: Option<jiff::Timestamp>,
 }
 
 impl Observation {
@@ -59,12 +64,21 @@ impl Observation {
             .await
             .map_err(Error::kubernetes("listing the ensembles"))?;
         let referenced = ensembles.iter().flat_map(|ensemble| restored_from(&ensemble.data));
-        let spec = ensembles.iter().find(|ensemble| is_scheduled(ensemble)).map(|it| &it.data["spec"]);
+        let own = ensembles.iter().find(|ensemble| is_scheduled(ensemble));
+        let spec = own.map(|it| &it.data["spec"]);
+        let ensemble =
+            own.and_then(|it| ZkEnsembleStatus::deserialize(&it.data["status"]).ok()).unwrap_or_default();
         let hibernates = spec.is_some_and(|spec| spec["hibernate"] == true);
         let inherited = spec.map(ExtraMetadata::inherited_from).unwrap_or_default().untracked();
-        let restores = restores::unfinished(client, &namespace).await?;
-        let restored =
-            restores.iter().filter_map(|restore| restore.data["spec"]["backupRef"]["name"].as_str());
+        let restores = restores::list(client, &namespace, |it| {
+            restores::is_unfinished(it) || subtree_change(it).is_some()
+        })
+        .await?;
+        let of_ensemble =
+            |it: &&DynamicObject| it.data["spec"]["ensembleRef"]["name"] == schedule.spec.ensemble_ref.name;
+        let subtree_restored = restores.iter().filter(of_ensemble).filter_map(subtree_change).max();
+        let unfinished = restores.iter().filter(|restore| restores::is_unfinished(restore));
+        let restored = unfinished.filter_map(|restore| restore.data["spec"]["backupRef"]["name"].as_str());
         let referenced = referenced.chain(restored).map(str::to_owned).collect();
         let missing = if spec.is_some() {
             destination::missing(client, &namespace, &schedule.spec.template.destination).await?
@@ -74,7 +88,7 @@ impl Observation {
                 format!("there is no ZkEnsemble {}", schedule.spec.ensemble_ref.name),
             ))
         };
-        Ok(Self { backups, others, referenced, hibernates, missing, inherited })
+        Ok(Self { backups, others, referenced, hibernates, missing, inherited, ensemble, subtree_restored })
     }
 
     /// Returns the failure of the last backup, if it did not find the bucket of the template. Only Jobs reach buckets.
@@ -177,6 +191,13 @@ fn outcome(backup: &ZkBackup) -> Outcome {
         Some(BackupPhase::Failed) => Outcome::Failed { at },
         Some(BackupPhase::Pending | BackupPhase::Running) | None => Outcome::Unfinished,
     }
+}
+
+/// Returns the end of a ZkRestore that has changed a subtree.
+fn subtree_change(restore: &DynamicObject) -> Option<jiff::Timestamp> {
+    let status = zke_api::ZkRestoreStatus::deserialize(&restore.data["status"]).ok()?;
+    status.subtree.filter(|it| !it.dry_run && !it.already_done && (it.created, it.overwritten) != (0, 0))?;
+    Some(status.conditions.iter().find(|known| known.type_ == condition::READY)?.last_transition_time.0)
 }
 
 fn restored_from(ensemble: &serde_json::Value) -> Vec<&str> {

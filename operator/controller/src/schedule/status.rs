@@ -114,13 +114,21 @@ pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupSchedu
         old.reason != new.reason || (new.type_ == condition::DELETION_PENDING && old.message != new.message)
     };
     let mut news = Vec::new();
-    for type_ in [condition::READY, condition::FAILING, condition::DELETION_PENDING, condition::VERIFIED] {
+    for type_ in [
+        condition::READY,
+        condition::FAILING,
+        condition::DELETION_PENDING,
+        condition::VERIFIED,
+        condition::UNMANAGED_BACKUPS,
+        condition::STARTED_EMPTY,
+    ] {
         let find = |status: &ZkBackupScheduleStatus| {
             status.conditions.iter().find(|condition| condition.type_ == type_).cloned()
         };
         match (find(before), find(after)) {
             (old, Some(new)) if old.as_ref().is_none_or(|old| differs(old, &new)) => {
-                let good = [condition::READY, condition::VERIFIED].contains(&type_) && new.status != "False";
+                let good = [condition::READY, condition::VERIFIED].contains(&type_) && new.status != "False"
+                    || type_ == condition::UNMANAGED_BACKUPS;
                 let type_of_event = if good { EventType::Normal } else { EventType::Warning };
                 news.push(event(type_of_event, &new.reason, new.message));
             }
@@ -233,6 +241,8 @@ status:
             hibernates: false,
             missing: None,
             inherited: Default::default(),
+            ensemble: Default::default(),
+            subtree_restored: None,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests what follows from the spec of a schedule: its backups, their times, and their deletion.
 
+mod destination;
 mod health;
 
 use jiff::SignedDuration;
@@ -81,6 +82,8 @@ fn a_change_of_the_spec_starts_no_backup_for_a_time_that_was_not_scheduled() {
             referenced: Default::default(),
             missing: None,
             inherited: Default::default(),
+            ensemble: Default::default(),
+            subtree_restored: None,
             hibernates: false,
         };
         turn(&timetable(&schedule.spec).unwrap(), &progress(&schedule, &observation), at("05:00:00"))
@@ -104,6 +107,8 @@ fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
             referenced: Default::default(),
             missing: None,
             inherited: Default::default(),
+            ensemble: Default::default(),
+            subtree_restored: None,
             hibernates,
         };
         let timetable = timetable(&schedule(more).spec).unwrap();
@@ -135,6 +140,8 @@ fn backups_that_a_user_adds_neither_replace_nor_hold_those_of_the_schedule() {
         referenced: Default::default(),
         missing: None,
         inherited: Default::default(),
+        ensemble: Default::default(),
+        subtree_restored: None,
         hibernates: false,
     };
     let deleted = |added: ZkBackup| backups_to_delete(&schedule, &hourly, &with(added), at("05:30:00"));
@@ -182,6 +189,8 @@ fn no_backup_expires_by_age_while_the_schedule_is_suspended() {
             referenced: Default::default(),
             missing: None,
             inherited: Default::default(),
+            ensemble: Default::default(),
+            subtree_restored: None,
             hibernates: false,
         };
         backups_to_delete(&schedule, &timetable(&schedule.spec).unwrap(), &observation, at("23:00:00"))

@@ -134,6 +134,26 @@ async fn an_encrypted_backup_is_written_to_s3_and_read_from_there() {
 }
 
 #[tokio::test]
+async fn a_job_gets_the_kms_key_the_proxy_and_the_virtual_host_of_its_bucket() {
+    for endpoint in ["https://s3.example/", "https://safe.s3.example"] {
+        let store = json!({
+            "bucket": "safe", "endpoint": endpoint, "credentialsSecretRef": {"name": "keys"},
+            "virtualHosted": true, "kmsKeyID": "alias/zk", "proxy": "http://proxy.example:3128",
+        });
+        let job = reconcile(&mut cluster(json!({"s3": store}))).await;
+        for (name, value) in [
+            ("AWS_ENDPOINT_URL", "https://safe.s3.example"),
+            ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"),
+            ("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
+            ("AWS_SSE_KMS_KEY_ID", "alias/zk"),
+            ("AWS_PROXY_URL", "http://proxy.example:3128"),
+        ] {
+            assert_eq!(variable(pod_of(&job), name)["value"], value);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_job_for_azure_has_the_identity_of_its_service_account() {
     let mut store = json!({"account": "acme", "container": "safe", "endpoint": "https://az.example", "serviceAccountName": "cloud"});
     let mut cluster = cluster(json!({"azure": store}));
@@ -206,6 +226,8 @@ async fn a_safety_backup_uses_the_leader_of_an_ensemble_that_does_not_serve_and_
     let job = reconcile(&mut cluster).await;
     assert_eq!(job["metadata"]["annotations"][job::MEMBER_ANNOTATION], "shop-0");
     assert_eq!(job["spec"]["backoffLimit"], 0);
+    assert_eq!(variable(pod_of(&job), "ZKD_BACKUP_PURPOSE")["value"], "safety");
+    assert!(pod_of(&job)["securityContext"]["seLinuxOptions"]["level"].is_string());
 }
 
 #[tokio::test]

@@ -168,13 +168,25 @@ fn a_backup_that_is_created_from_an_export_does_not_run_and_names_the_original_f
     assert_eq!(finalizer::archive(&Request::resolve(backup.clone()), None), Some(path()));
     backup.metadata.uid = Some("another".to_owned());
     assert_eq!(finalizer::archive(&Request::resolve(backup.clone()), None), None, "a copy with a status");
+    let archive = backup.archive().unwrap();
     backup.status = None;
     assert_eq!(origin::correction(&backup), None);
-    let status = seen(&Request::resolve(backup), None, Vec::new(), 1);
+    let status = seen(&Request::resolve(backup.clone()), None, Vec::new(), 1);
     let (reason, message) = ready(&status);
     assert_eq!((status.phase, reason), (Some(BackupPhase::Failed), "Copied"));
-    assert!(message.contains(&format!("claimName vault and path zk/shop/{}", path())), "{message}");
+    assert!(message.contains(&format!("zk/shop/{} on claim vault", path())), "{message}");
     assert_eq!(status.ensemble_id, None, "the finalizer must find no archive to delete");
+
+    backup.status = Some(status);
+    let by_name: zke_api::Restore =
+        serde_json::from_value(json!({"backupRef": {"name": "before-sale"}})).unwrap();
+    assert_eq!(by_name.resolve(Some(&backup)), Ok(archive));
+    backup.annotations_mut().remove(zke_api::copy::DETAILS_ANNOTATION);
+    assert_eq!(by_name.resolve(Some(&backup)).unwrap().path, path(), "an export of 0.2.0");
+    for path in ["../a.zks", "a/$(AWS_SECRET_ACCESS_KEY)"] {
+        backup.annotations_mut().insert(zke_api::copy::ARCHIVE_ANNOTATION.to_owned(), path.to_owned());
+        assert!(by_name.resolve(Some(&backup)).is_err(), "{path}");
+    }
 }
 
 #[test]

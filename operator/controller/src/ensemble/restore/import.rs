@@ -12,6 +12,7 @@ use zke_api::{Import, ServerClaim};
 
 use crate::ensemble::restore::{ArchiveLookup, Data, Files};
 use crate::error::Error;
+use crate::job::claims::is_mounted_read_only;
 use crate::job::outcome::Position;
 use crate::kubernetes::pages;
 
@@ -102,7 +103,8 @@ fn claim_of_pod<'a>(claims: &[&'a str], pod: &Pod) -> Option<&'a str> {
     if matches!(phase, Some("Succeeded" | "Failed")) {
         return None;
     }
-    let volumes = pod.spec.as_ref()?.volumes.iter().flatten();
+    let spec = pod.spec.as_ref()?;
+    let volumes = spec.volumes.iter().flatten().filter(|volume| !is_mounted_read_only(spec, volume));
     let mut mounted = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
     mounted.find_map(|source| {
         claims.iter().copied().find(|claim| source.read_only != Some(true) && source.claim_name == **claim)
@@ -198,7 +200,11 @@ mod tests {
         for phase in ["Pending", "Running", "Unknown"] {
             assert!(said(pod(phase, CLAIMS[1], false)).unwrap().contains(CLAIMS[1]), "{phase}");
         }
+        let mut job = json!(pod("Running", CLAIMS[0], false));
+        job["spec"]["containers"] =
+            json!([{"name": "zkd", "volumeMounts": [{"name": "data", "mountPath": "/d", "readOnly": true}]}]);
         for harmless in [
+            serde_json::from_value(job).unwrap(),
             pod("Running", "data-old-zookeeper-2", false),
             pod("Running", CLAIMS[0], true),
             pod("Succeeded", CLAIMS[0], false),

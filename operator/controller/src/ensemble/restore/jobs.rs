@@ -78,7 +78,7 @@ fn pod(ensemble: &Ensemble, verb: &str, files: &Files, arguments: Vec<String>) -
 
 /// Makes sure that a pod can read all files of a ZooKeeper server.
 fn for_zookeeper(ensemble: &Ensemble, server: &ServerClaim, mut pod: PodSpec) -> PodSpec {
-    // Kubernetes does not change the group of a volume that is mounted read-only.
+    // The files keep their group.
     pod.security_context
         .get_or_insert_default()
         .supplemental_groups
@@ -93,7 +93,7 @@ fn for_zookeeper(ensemble: &Ensemble, server: &ServerClaim, mut pod: PodSpec) ->
         name: "log".to_owned(),
         persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
             claim_name: claim.clone(),
-            read_only: Some(true),
+            read_only: None,
         }),
         ..Volume::default()
     };
@@ -123,13 +123,14 @@ spec: {replicas: 3, version: 9.8.7, storage: {size: 5Gi}}
     /// Returns the claims of the Job's pod and their paths. All are mounted read-only.
     fn mounted(job: Job) -> Vec<(String, String)> {
         let pod = job.spec.unwrap().template.spec.unwrap();
+        assert_eq!(pod.security_context.unwrap().fs_group, None, "the files must keep their owners");
         let mounts = pod.containers[0].volume_mounts.clone().unwrap();
         let volumes = pod.volumes.unwrap().into_iter();
         let claims = volumes.filter_map(|volume| Some((volume.name, volume.persistent_volume_claim?)));
         claims
             .map(|(name, source)| {
                 let mount = mounts.iter().find(|mount| mount.name == name).unwrap();
-                assert_eq!((source.read_only, mount.read_only), (Some(true), Some(true)), "{name}");
+                assert_eq!((source.read_only, mount.read_only), (None, Some(true)), "{name}");
                 (mount.mount_path.clone(), source.claim_name)
             })
             .collect()

@@ -8,7 +8,7 @@ use super::*;
 const JOB: &str = "zkbs-verify-u";
 
 /// Returns the objects of a namespace with a schedule and its successful backup.
-fn cluster() -> Value {
+pub(super) fn cluster() -> Value {
     let schedule = settled("");
     let mut backups = json!(succeeded(&schedule, &past_slots(1)));
     backups[0]["status"]["artifact"] = json!({

@@ -1,0 +1,209 @@
+//! A Job lists the destination of a schedule, to find the backups that the schedule does not manage.
+//!
+//! A schedule has at most one such Job. It changes nothing, and is deleted after its result is in the status.
+
+mod report;
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::api::PropagationPolicy;
+use kube::{Client, Resource, ResourceExt};
+use zke_api::{Destination, SCHEDULE_LABEL, Survey, ZkBackupSchedule, condition};
+use zke_plan::backup::JobState;
+
+use crate::error::{Error, Kind};
+use crate::job::outcome::{self, IMAGE_TOO_OLD, JobFailure, job_failure};
+use crate::job::outline::Outline;
+use crate::job::{self, Mount, REPORT_PATH, archive, check, objects, obstacle};
+use crate::model::ensemble::Ensemble;
+use crate::schedule::observe::Observation;
+use crate::text::digest;
+
+/// Annotation on the Job: the [`Survey::revision`] for which it runs.
+const REVISION_ANNOTATION: &str = "zkensemble.dev/revision";
+/// The time limit. It is short, because a verification waits for this Job, and a backup may need its share of a quota.
+const TIME_MAX: SignedDuration = SignedDuration::from_mins(5);
+/// The longest time between two listings, and that after a failure.
+const INTERVAL: SignedDuration = SignedDuration::from_hours(24);
+const AFTER_FAILURE: SignedDuration = SignedDuration::from_hours(1);
+/// The pause while the Job exists. No watch reports its end.
+const WHILE_RUNNING: Duration = Duration::from_secs(2);
+/// The number of backups in one argument. Linux limits each argument to 128 KiB.
+const MANAGED_PER_ARGUMENT: usize = 10_000;
+
+/// The state of the survey after one step.
+pub enum State {
+    Idle,
+    /// The servers cannot list a destination.
+    Unsupported(JobFailure),
+    Running,
+    Ended(Survey, Option<JobFailure>),
+}
+
+impl State {
+    /// Creates, observes or deletes the Job. An error is not returned, because it must not stop the backups. `expired`
+    /// are the backups that the schedule is about to delete.
+    pub async fn advance(
+        client: &Client,
+        schedule: &ZkBackupSchedule,
+        observation: &Observation,
+        expired: &[String],
+        now: Timestamp,
+    ) -> Self {
+        let is_due = is_due(schedule, observation, expired, now);
+        step(client, schedule, observation, is_due, now).await.unwrap_or_else(|error| {
+            tracing::warn!(
+                schedule = schedule.name_any(),
+                error = error.chain(),
+                "cannot list the destination"
+            );
+            if !is_due || error.kind() == Kind::Temporary {
+                return Self::Idle;
+            }
+            let survey = Survey { time: Time(now), revision: revision(schedule, observation), found: None };
+            Self::Ended(survey, Some(job_failure(error.reason(), error.chain())))
+        })
+    }
+
+    pub fn is_running(&self) -> bool {
+        matches!(self, Self::Running)
+    }
+
+    /// Returns the longest time until the next step.
+    pub fn pause(&self) -> Duration {
+        if matches!(self, Self::Running | Self::Ended(..)) { WHILE_RUNNING } else { Duration::MAX }
+    }
+}
+
+async fn step(
+    client: &Client,
+    schedule: &ZkBackupSchedule,
+    observation: &Observation,
+    is_due: bool,
+    now: Timestamp,
+) -> Result<State, Error> {
+    let (namespace, revision) = (schedule.namespace().unwrap_or_default(), revision(schedule, observation));
+    if let Some(job) = objects::job(client, &namespace, &job_name(schedule)).await? {
+        let survey = Survey { time: job.creation_timestamp().unwrap_or(Time(now)), revision, found: None };
+        let is_read = last(schedule).is_some_and(|last| last.time == survey.time);
+        if !is_read && job.annotations().get(REVISION_ANNOTATION) == Some(&survey.revision) {
+            return observe(client, &job, survey, now).await;
+        }
+        objects::delete(client, &job, PropagationPolicy::Background).await?;
+        return Ok(if is_due { State::Running } else { State::Idle });
+    }
+    if !is_due {
+        return Ok(State::Idle);
+    }
+    let mut versions = observation.ensemble.members.iter().filter_map(|member| member.version.as_deref());
+    if let Some(version) = versions.find(|version| version.starts_with("0.1.") || version.starts_with("0.2."))
+    {
+        let message = format!("servers of {version} cannot do that. Upgrade the ensemble");
+        return Ok(State::Unsupported(job_failure(IMAGE_TOO_OLD, message)));
+    }
+    let Some(ensemble) = objects::ensemble(client, &namespace, &schedule.spec.ensemble_ref.name).await?
+    else {
+        return Ok(State::Idle);
+    };
+    let image = check::image(client, &ensemble).await?;
+    objects::create(client, &build(schedule, observation, &ensemble, image, now)).await?;
+    Ok(State::Running)
+}
+
+/// Whether a Job should start. It waits for the other Jobs of the schedule, because a quota may have room for only one.
+fn is_due(
+    schedule: &ZkBackupSchedule,
+    observation: &Observation,
+    expired: &[String],
+    now: Timestamp,
+) -> bool {
+    let has_begun = condition::is_true(&observation.ensemble.conditions, condition::INITIALIZED);
+    let is_stopped = schedule.spec.suspend || observation.hibernates || observation.missing.is_some();
+    if !has_begun || is_stopped || observation.active().is_some() {
+        return false;
+    }
+    let Some(last) = last(schedule).filter(|last| last.revision == revision(schedule, observation)) else {
+        return true;
+    };
+    let success = observation.newest_success().and_then(|backup| backup.status.as_ref()?.start_time.as_ref());
+    let removes = !expired.is_empty()
+        || observation.others.iter().any(|backup| backup.metadata.deletion_timestamp.is_some());
+    let interval = if last.found.is_some() { INTERVAL } else { AFTER_FAILURE };
+    now.duration_since(last.time.0).abs() >= interval
+        || !removes && success.is_some_and(|start| start.0 > last.time.0)
+}
+
+async fn observe(client: &Client, job: &Job, survey: Survey, now: Timestamp) -> Result<State, Error> {
+    let pods = objects::pods(client, job).await?;
+    if let Some(found) = outcome::field(&pods, "survey") {
+        return Ok(State::Ended(Survey { found: Some(found), ..survey }, None));
+    }
+    let failure = match (outcome::state(job), outcome::lasting_failure(&pods)) {
+        (_, Some(failure)) => failure,
+        (JobState::Failed, _) => outcome::failure_of(job, &pods),
+        (JobState::Succeeded, _) => {
+            job_failure("ReportMissing", "the report of the Job was deleted with its pod")
+        }
+        _ if now.duration_since(survey.time.0) < TIME_MAX => return Ok(State::Running),
+        _ => {
+            let cause = obstacle::explain(client, job, &pods).await.map(|problem| format!(": {problem}"));
+            job_failure(
+                "DeadlineExceeded",
+                format!("the Job did not end within five minutes{}", cause.unwrap_or_default()),
+            )
+        }
+    };
+    Ok(State::Ended(survey, Some(failure)))
+}
+
+fn build(
+    schedule: &ZkBackupSchedule,
+    observation: &Observation,
+    ensemble: &Ensemble,
+    image: String,
+    now: Timestamp,
+) -> Job {
+    let names = &ensemble.names;
+    // Manifests are not encrypted.
+    let destination = Destination { encryption: None, ..schedule.spec.template.destination.clone() };
+    let mut command = ["zkd", "survey", &archive::location(&destination), "--report", REPORT_PATH]
+        .map(str::to_owned)
+        .to_vec();
+    command.push(format!("--of={}/{}", names.namespace, names.name));
+    command.push(format!("--until-ms={}", now.as_millisecond()));
+    command.extend(
+        ensemble.status.origin.iter().map(|origin| format!("--began-ms={}", origin.time.0.as_millisecond())),
+    );
+    let deleted = observation.others.iter().filter(|backup| backup.metadata.deletion_timestamp.is_some());
+    // The name of an archive ends with the beginning of its ZkBackup's uid.
+    let uids = observation.backups.iter().chain(deleted).filter_map(ResourceExt::uid);
+    let managed: Vec<_> = uids.map(|uid| format!("{uid:.8}")).collect();
+    command.extend(managed.chunks(MANAGED_PER_ARGUMENT).map(|some| format!("--managed={}", some.join(","))));
+    let mut pod = job::pod(Some(ensemble), image, command, &ensemble.spec.job_resources);
+    archive::attach(&mut pod, &destination, Mount::ReadOnly);
+    Outline {
+        label: Some((SCHEDULE_LABEL, &schedule.name_any())),
+        annotations: [(REVISION_ANNOTATION.to_owned(), revision(schedule, observation))].into(),
+        owner: schedule.controller_owner_ref(&()),
+        // At this deadline Kubernetes deletes the pod, which shows the cause of the delay. So it is after our own.
+        deadline_s: TIME_MAX.as_secs() + 60,
+        // The labels are those of a backup, so that a NetworkPolicy which lets backups reach the store applies.
+        ..Outline::new(job_name(schedule), "zkd-backup", &names.namespace, &names.name)
+    }
+    .build(Some(ensemble), pod)
+}
+
+fn job_name(schedule: &ZkBackupSchedule) -> String {
+    format!("zkbs-list-{}", schedule.uid().unwrap_or_default())
+}
+
+fn revision(schedule: &ZkBackupSchedule, observation: &Observation) -> String {
+    digest(&(&schedule.spec.template.destination, &observation.ensemble.ensemble_id))
+}
+
+fn last(schedule: &ZkBackupSchedule) -> Option<&Survey> {
+    schedule.status.as_ref()?.destination.as_ref()
+}
