@@ -148,6 +148,15 @@ spec:
                           rule: >-
                             size(self) <= 200 &&
                             self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                      proxy:
+                        description: >-
+                          URL of the HTTP proxy through which the Jobs reach the store, for example
+                          `http://proxy.example:3128`.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: proxy must begin with http:// or https://, and have no user, password or path
+                          rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                       serviceAccountName:
                         description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                         maxLength: 253
@@ -264,6 +273,15 @@ spec:
                             endpoint must begin with https:// or http://, and have no user, password or
                             query
                           rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                      kmsKeyID:
+                        description: >-
+                          ID or ARN of the KMS key that each write names, for a bucket whose policy
+                          requires that.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                          rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                       prefix:
                         description: Folder in the bucket. Defaults to its root.
                         maxLength: 253
@@ -275,6 +293,15 @@ spec:
                           rule: >-
                             size(self) <= 200 &&
                             self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                      proxy:
+                        description: >-
+                          URL of the HTTP proxy through which the Jobs reach the store, for example
+                          `http://proxy.example:3128`.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: proxy must begin with http:// or https://, and have no user, password or path
+                          rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                       region:
                         description: Region of the bucket. Defaults to us-east-1.
                         maxLength: 253
@@ -289,6 +316,12 @@ spec:
                         x-kubernetes-validations:
                         - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
                           rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                      virtualHosted:
+                        description: >-
+                          If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                          Write the endpoint without the bucket.
+                        nullable: true
+                        type: boolean
                     required:
                     - bucket
                     type: object
@@ -350,6 +383,12 @@ spec:
                   memberID:
                     description: ID of the disk from which the snapshot was taken, as 16 hex digits.
                     type: string
+                  memoryBytes:
+                    description: Memory that the tree used in the member. Servers up to 0.2.0 do not report it.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
                   path:
                     description: Path of the file, relative to the destination.
                     type: string
@@ -368,6 +407,12 @@ spec:
                     description: Raft term of the last log entry in the archive.
                     format: int64
                     minimum: 0.0
+                    type: integer
+                  znodes:
+                    description: Number of znodes. Servers up to 0.2.0 do not report it.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
                     type: integer
                   zxid:
                     description: Zxid of the last write in the archive.

@@ -252,6 +252,15 @@ spec:
                               rule: >-
                                 size(self) <= 200 &&
                                 self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           serviceAccountName:
                             description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                             maxLength: 253
@@ -368,6 +377,15 @@ spec:
                                 endpoint must begin with https:// or http://, and have no user, password or
                                 query
                               rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          kmsKeyID:
+                            description: >-
+                              ID or ARN of the KMS key that each write names, for a bucket whose policy
+                              requires that.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                              rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                           prefix:
                             description: Folder in the bucket. Defaults to its root.
                             maxLength: 253
@@ -379,6 +397,15 @@ spec:
                               rule: >-
                                 size(self) <= 200 &&
                                 self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           region:
                             description: Region of the bucket. Defaults to us-east-1.
                             maxLength: 253
@@ -393,6 +420,12 @@ spec:
                             x-kubernetes-validations:
                             - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
                               rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          virtualHosted:
+                            description: >-
+                              If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                              Write the endpoint without the bucket.
+                            nullable: true
+                            type: boolean
                         required:
                         - bucket
                         type: object
@@ -512,6 +545,73 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              destination:
+                description: >-
+                  The last listing of the destination. A Job makes it after each successful
+                  backup, and at least once a day.
+                nullable: true
+                properties:
+                  found:
+                    description: "The backups at the destination. Absent if the listing has failed: the condition UnmanagedBackups then says why."
+                    nullable: true
+                    properties:
+                      earlier:
+                        default: 0
+                        description: >-
+                          Number of backups with the namespace and the name of the ensemble that are
+                          older than the ensemble.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      newestEarlier:
+                        description: Path of the newest of those, except safety backups.
+                        nullable: true
+                        type: string
+                      newestUnmanaged:
+                        default: []
+                        description: Paths of the newest of them, relative to the destination.
+                        items:
+                          type: string
+                        maxItems: 1024
+                        type: array
+                      ofOtherEnsembles:
+                        default: 0
+                        description: Number of them that belong to an ensemble with another namespace or name.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      unmanaged:
+                        default: 0
+                        description: Number of backups that the retention of this schedule does not cover.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      unmanagedBytes:
+                        default: 0
+                        description: Their total size.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      unreadable:
+                        default: 0
+                        description: Number of them that are damaged, cannot be read or have no manifest.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                    type: object
+                  revision:
+                    description: >-
+                      Digest of the destination and the ID of the ensemble. After a change, the
+                      destination is listed again.
+                    type: string
+                  time:
+                    description: Time at which the Job was created.
+                    format: date-time
+                    type: string
+                required:
+                - revision
+                - time
+                type: object
               lastMissedTime:
                 description: Latest scheduled time for which a backup could not start before the deadline.
                 format: date-time
@@ -649,6 +749,15 @@ spec:
                                 rule: >-
                                   size(self) <= 200 &&
                                   self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                            proxy:
+                              description: >-
+                                URL of the HTTP proxy through which the Jobs reach the store, for example
+                                `http://proxy.example:3128`.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: proxy must begin with http:// or https://, and have no user, password or path
+                                rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                             serviceAccountName:
                               description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                               maxLength: 253
@@ -765,6 +874,15 @@ spec:
                                   endpoint must begin with https:// or http://, and have no user, password or
                                   query
                                 rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                            kmsKeyID:
+                              description: >-
+                                ID or ARN of the KMS key that each write names, for a bucket whose policy
+                                requires that.
+                              maxLength: 512
+                              type: string
+                              x-kubernetes-validations:
+                              - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                                rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                             prefix:
                               description: Folder in the bucket. Defaults to its root.
                               maxLength: 253
@@ -776,6 +894,15 @@ spec:
                                 rule: >-
                                   size(self) <= 200 &&
                                   self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                            proxy:
+                              description: >-
+                                URL of the HTTP proxy through which the Jobs reach the store, for example
+                                `http://proxy.example:3128`.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: proxy must begin with http:// or https://, and have no user, password or path
+                                rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                             region:
                               description: Region of the bucket. Defaults to us-east-1.
                               maxLength: 253
@@ -790,6 +917,12 @@ spec:
                               x-kubernetes-validations:
                               - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
                                 rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            virtualHosted:
+                              description: >-
+                                If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                                Write the endpoint without the bucket.
+                              nullable: true
+                              type: boolean
                           required:
                           - bucket
                           type: object

@@ -1,10 +1,11 @@
 //! The commands and their help texts. The arguments of each command are defined in its module.
 
-use clap::{Parser, Subcommand};
+use clap::parser::ValueSource;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::common_args::EnsembleName;
 use crate::observe::{backups, console, report, sessions, top};
-use crate::operate::{Change, backup, balance, leader, recover, restore, take_over};
+use crate::operate::{Change, backup, balance, leader, prune, recover, restore, take_over};
 use crate::output::Format;
 use crate::reach::ConnectOptions;
 use crate::znodes;
@@ -36,6 +37,25 @@ pub struct CommandLine {
     pub place: ConnectOptions,
 }
 
+impl CommandLine {
+    /// Parses the arguments, and notes which options were typed.
+    pub fn of_process() -> Self {
+        let mut definition = Self::command();
+        let matches = definition.get_matches_mut();
+        let mut line = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        if let Some((name, matches)) = matches.subcommand() {
+            let options = definition.find_subcommand(name).into_iter().flat_map(clap::Command::get_arguments);
+            let typed: Vec<_> = matches
+                .ids()
+                .filter(|id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine))
+                .collect();
+            let typed = options.filter(|option| typed.contains(&option.get_id()));
+            line.place.typed = typed.filter_map(|option| option.get_long().map(str::to_owned)).collect();
+        }
+        line
+    }
+}
+
 #[derive(Subcommand)]
 pub enum Command {
     /// Show the members, their lag and clients, and what the operator is doing
@@ -54,10 +74,14 @@ pub enum Command {
     Znodes(znodes::Command),
     /// Save a consistent copy of all data, while clients continue
     Backup(backup::Backup),
-    /// List the backups in a bucket or a directory, or the ZkBackups, the oldest first
+    /// List the backups in a bucket, on a claim or in a directory, or the ZkBackups, the oldest first
     Backups(backups::Backups),
     /// Restore a backup: into a new ensemble, in place, or only one subtree
-    Restore(restore::Restore),
+    Restore(Box<restore::Restore>),
+    /// Delete old backups in a bucket, on a claim or in a directory, by their age and count
+    ///
+    /// A backup stays if either rule keeps it. The newest backup of each ensemble always stays.
+    Prune(prune::Prune),
     /// Make another member the leader. Clients stay connected
     MoveLeader(leader::Move),
     /// Balance the load: close connections on the busiest members, a few at a time
@@ -95,8 +119,6 @@ mod advice;
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]

@@ -19,17 +19,17 @@ mod znodes;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 
 use args::{Command, CommandLine};
 use exit::Exit;
 use observe::{backups, console, report, sessions, status, top};
 use operate::pause::{self, DesiredState};
-use operate::{backup, balance, leader, recover, restart, restore, take_over};
+use operate::{backup, balance, leader, prune, recover, restart, restore, take_over};
 
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
-    let line = CommandLine::parse();
+    let line = CommandLine::of_process();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let outcome = runtime.map_err(Into::into).and_then(|runtime| {
         let outcome = runtime.block_on(run(line));
@@ -61,7 +61,8 @@ async fn run(CommandLine { command, mut place, format }: CommandLine) -> Result<
         Command::Znodes(command) => znodes::run(&place, command, format).await,
         Command::Backup(asked) => backup::run(&target(&asked.named).await?, &asked, format).await,
         Command::Backups(asked) => backups::run(&place, &asked, format).await,
-        Command::Restore(asked) => restore::run(&place, &asked, format).await,
+        Command::Restore(asked) => restore::run(&place, *asked, format).await,
+        Command::Prune(asked) => prune::run(&place, &asked, format).await,
         Command::MoveLeader(asked) => leader::run(&target(&asked.named).await?, &asked, format).await,
         Command::Balance(asked) => balance::run(&target(&asked.named).await?, &asked, format).await,
         Command::Restart(asked) => restart::run(&target(&asked.named).await?, &asked.wait, format).await,

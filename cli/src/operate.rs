@@ -2,8 +2,11 @@
 
 pub mod backup;
 pub mod balance;
+mod ignored;
 pub mod leader;
 pub mod pause;
+mod protection;
+pub mod prune;
 pub mod recover;
 pub mod restart;
 pub mod restore;
@@ -156,6 +159,10 @@ fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> R
     if !paths.is_empty() {
         report["subtree"]["paths"] = paths.into();
     }
+    let differing = differing_paths(&String::from_utf8_lossy(&ended.stderr));
+    if !differing.is_empty() {
+        report["subtree"]["differingPaths"] = differing.into();
+    }
     let message =
         report["message"].as_str().unwrap_or(String::from_utf8_lossy(&ended.stderr).trim()).to_owned();
     match ended.status.success() {
@@ -167,4 +174,9 @@ fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> R
 /// Whether a line of `zkd` is a path of a dry run. Its report has only the first paths.
 fn is_listed_path(line: &&str) -> bool {
     line.starts_with('/')
+}
+
+/// Returns the skipped nodes that the log of a restore names. Its report has only the first of them.
+fn differing_paths(log: &str) -> Vec<String> {
+    log.lines().filter_map(|line| line.strip_prefix("differs: ")).map(str::to_owned).collect()
 }

@@ -2,8 +2,10 @@
 //!
 //! Colour and progress bars appear only on a terminal. Control characters from servers and clients never reach one.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -72,6 +74,14 @@ pub fn write(bytes: &[u8]) -> Result<()> {
 pub fn note(text: &str) {
     // A failed write to standard error cannot be reported anywhere.
     let _ = writeln!(io::stderr(), "{}", printable(text, "\n"));
+}
+
+/// Prints a warning, unless this process has already printed it.
+pub fn warn(text: &str) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if PRINTED.lock().is_ok_and(|mut printed| printed.insert(text.to_owned())) {
+        note(&format!("warning: {text}"));
+    }
 }
 
 pub fn is_terminal() -> bool {

@@ -2,8 +2,10 @@
 
 pub mod archive;
 pub mod bucket;
+pub mod claim;
 pub mod cluster;
 mod credential_plugin;
+pub mod destination;
 pub mod login;
 pub mod member;
 mod proxy;
@@ -60,6 +62,9 @@ pub struct ConnectOptions {
     request_timeout: Duration,
     #[command(flatten)]
     login: Login,
+    /// The long names of all options on the command line, without their dashes.
+    #[arg(skip)]
+    pub typed: BTreeSet<String>,
 }
 
 /// The ensemble and the members that the arguments select.

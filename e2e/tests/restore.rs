@@ -2,6 +2,7 @@
 
 mod benchmark;
 mod buckets;
+mod destination;
 mod flux;
 mod in_place;
 mod latest;

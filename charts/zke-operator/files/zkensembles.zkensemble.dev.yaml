@@ -190,8 +190,8 @@ spec:
               bootstrap:
                 description: |-
                   Initial data of a new ensemble. When absent, the ensemble starts empty. Retained claims are never overwritten:
-                  claims from this same restore are reused, and any others are refused. Has no effect after the ensemble has
-                  served clients.
+                  claims from this same restore are reused, and any others are refused; with restore.latest, all are reused. Has no
+                  effect after the ensemble has served clients.
                 nullable: true
                 properties:
                   follow:
@@ -335,8 +335,8 @@ spec:
                         size(self.persistentVolumeClaims) * 2 > self.servers
                   restore:
                     description: |-
-                      Archive to restore: a ZkBackup, or a file on a volume claim or in a bucket. Its sessions and their ephemeral nodes
-                      are dropped.
+                      Archive to restore: a ZkBackup, a file on a volume claim or in a bucket, or the latest backup at a destination. Its
+                      sessions and their ephemeral nodes are dropped.
                     nullable: true
                     properties:
                       azure:
@@ -405,6 +405,15 @@ spec:
                                 path must be the key of the archive in the bucket, for example
                                 shop/ID/NAME.zks, not a URL
                               rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           serviceAccountName:
                             description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                             maxLength: 253
@@ -461,6 +470,300 @@ spec:
                             type: object
                         required:
                         - secretRef
+                        type: object
+                      latest:
+                        description: |-
+                          The newest backup at a destination, except safety backups. Existing volumes with data are used instead. This field
+                          can be added to or changed in a running ensemble, where it touches no data.
+                        nullable: true
+                        properties:
+                          destination:
+                            description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                            properties:
+                              azure:
+                                description: A container of Azure Blob Storage.
+                                nullable: true
+                                properties:
+                                  account:
+                                    description: Name of the storage account.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: account must have at most 24 lower-case letters and digits
+                                      rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                                  caSecretRef:
+                                    description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  container:
+                                    description: Name of an existing container.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be only the name of the bucket or container, without a scheme or '/'
+                                      rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                                  credentialsSecretRef:
+                                    description: |-
+                                      Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        endpoint must begin with https:// or http://, and have no user, password or
+                                        query
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                                  prefix:
+                                    description: Folder in the container. Defaults to its root.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                        them, and none of them . or ..
+                                      rule: >-
+                                        size(self) <= 200 &&
+                                        self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  proxy:
+                                    description: >-
+                                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                                      `http://proxy.example:3128`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                                  serviceAccountName:
+                                    description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - account
+                                - container
+                                type: object
+                                x-kubernetes-validations:
+                                - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                                  rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                              encryption:
+                                description: Encryption of the archive, in the format of the program age.
+                                nullable: true
+                                properties:
+                                  secretRef:
+                                    description: >-
+                                      Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                                      the cluster.
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                required:
+                                - secretRef
+                                type: object
+                              persistentVolumeClaim:
+                                description: >-
+                                  A PersistentVolumeClaim in the same namespace. Backups that use the same claim
+                                  run one at a time.
+                                nullable: true
+                                properties:
+                                  claimName:
+                                    description: Name of a PersistentVolumeClaim in the same namespace.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a PersistentVolumeClaim: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                  subPath:
+                                    description: >-
+                                      Directory on the volume. It is created if it does not exist. Defaults to the
+                                      root of the volume.
+                                    maxLength: 200
+                                    nullable: true
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "subPath must stay within the volume: names of letters, digits, '.', '_' and '-' with '/' between them, and none of them . or .."
+                                      rule: >-
+                                        self.matches('^([A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*)?$') &&
+                                        !self.matches('(^|/)[.]{1,2}(/|$)')
+                                required:
+                                - claimName
+                                type: object
+                              s3:
+                                description: A bucket of Amazon S3, or of a service with the same protocol.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Name of an existing bucket.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be only the name of the bucket or container, without a scheme or '/'
+                                      rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                                  caSecretRef:
+                                    description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  credentialsSecretRef:
+                                    description: |-
+                                      Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: >-
+                                      URL of a service other than Amazon's, for example
+                                      `https://storage.googleapis.com`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        endpoint must begin with https:// or http://, and have no user, password or
+                                        query
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                                  kmsKeyID:
+                                    description: >-
+                                      ID or ARN of the KMS key that each write names, for a bucket whose policy
+                                      requires that.
+                                    maxLength: 512
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                                      rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
+                                  prefix:
+                                    description: Folder in the bucket. Defaults to its root.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                        them, and none of them . or ..
+                                      rule: >-
+                                        size(self) <= 200 &&
+                                        self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  proxy:
+                                    description: >-
+                                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                                      `http://proxy.example:3128`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                                  region:
+                                    description: Region of the bucket. Defaults to us-east-1.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: region must be a name such as eu-central-1
+                                      rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                                  serviceAccountName:
+                                    description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                  virtualHosted:
+                                    description: >-
+                                      If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                                      Write the endpoint without the bucket.
+                                    nullable: true
+                                    type: boolean
+                                required:
+                                - bucket
+                                type: object
+                                x-kubernetes-validations:
+                                - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                                  rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set exactly one of persistentVolumeClaim, s3 and azure
+                              rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                          ensemble:
+                            description: >-
+                              The ZkEnsemble whose backups are considered, instead of those of this one. It
+                              need not exist.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Defaults to the name of this ZkEnsemble.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a ZkEnsemble: at most 40 lower-case letters, digits and '-'"
+                                  rule: size(self) <= 40 && self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                              namespace:
+                                description: Defaults to the namespace of this ZkEnsemble.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a namespace: at most 63 lower-case letters, digits and '-'"
+                                  rule: size(self) <= 63 && self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                            type: object
+                          ifNone:
+                            default: Fail
+                            description: >-
+                              The action if a complete listing shows no backup. After any error, the ensemble
+                              waits instead.
+                            enum:
+                            - Fail
+                            - StartEmpty
+                            type: string
+                        required:
+                        - destination
                         type: object
                       persistentVolumeClaim:
                         description: An archive on a volume, for which no ZkBackup exists.
@@ -547,6 +850,15 @@ spec:
                                 endpoint must begin with https:// or http://, and have no user, password or
                                 query
                               rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          kmsKeyID:
+                            description: >-
+                              ID or ARN of the KMS key that each write names, for a bucket whose policy
+                              requires that.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                              rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                           path:
                             description: The whole key of the archive, including the prefix.
                             maxLength: 1024
@@ -556,6 +868,15 @@ spec:
                                 path must be the key of the archive in the bucket, for example
                                 shop/ID/NAME.zks, not a URL
                               rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           region:
                             description: Region of the bucket. Defaults to us-east-1.
                             maxLength: 253
@@ -578,6 +899,12 @@ spec:
                             x-kubernetes-validations:
                             - message: sha256 must be 64 hex digits, as sha256sum prints them
                               rule: size(self) <= 64 && self.matches('^[0-9a-fA-F]{64}$')
+                          virtualHosted:
+                            description: >-
+                              If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                              Write the endpoint without the bucket.
+                            nullable: true
+                            type: boolean
                         required:
                         - bucket
                         - path
@@ -587,10 +914,12 @@ spec:
                           rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                     type: object
                     x-kubernetes-validations:
-                    - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure"
-                      rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                    - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and latest"
+                      rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.latest)].exists_one(given, given)"
                     - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
                       rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
+                    - message: "the key of the latest backup is part of its destination: move encryption to latest.destination"
+                      rule: "!has(self.latest) || !has(self.encryption)"
                 type: object
                 x-kubernetes-validations:
                 - message: "an ensemble begins with the data of one source: set one of restore, import and follow"
@@ -707,7 +1036,8 @@ spec:
               jobResources:
                 description: |-
                   Compute resources of the Jobs that make, restore and delete backups. Each amount is both the request and the
-                  limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi.
+                  limit. By default, Jobs request 50m of CPU and 64Mi of memory, with limits of 1 CPU and 256Mi. A Job that loads a tree
+                  gets more memory if that tree needs it.
                 maxProperties: 3
                 properties:
                   cpu:
@@ -2030,6 +2360,15 @@ spec:
                               rule: >-
                                 size(self) <= 200 &&
                                 self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           serviceAccountName:
                             description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                             maxLength: 253
@@ -2146,6 +2485,15 @@ spec:
                                 endpoint must begin with https:// or http://, and have no user, password or
                                 query
                               rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          kmsKeyID:
+                            description: >-
+                              ID or ARN of the KMS key that each write names, for a bucket whose policy
+                              requires that.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                              rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                           prefix:
                             description: Folder in the bucket. Defaults to its root.
                             maxLength: 253
@@ -2157,6 +2505,15 @@ spec:
                               rule: >-
                                 size(self) <= 200 &&
                                 self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           region:
                             description: Region of the bucket. Defaults to us-east-1.
                             maxLength: 253
@@ -2171,6 +2528,12 @@ spec:
                             x-kubernetes-validations:
                             - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
                               rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          virtualHosted:
+                            description: >-
+                              If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                              Write the endpoint without the bucket.
+                            nullable: true
+                            type: boolean
                         required:
                         - bucket
                         type: object
@@ -2686,6 +3049,67 @@ spec:
                 - startedAt
                 - type
                 type: object
+              origin:
+                description: >-
+                  The data with which this ZkEnsemble began. Absent if a release before 0.3.0 has
+                  started it.
+                nullable: true
+                properties:
+                  backup:
+                    description: >-
+                      The backup that was chosen for bootstrap.restore.latest. A newer one does not
+                      replace it.
+                    nullable: true
+                    properties:
+                      ensembleID:
+                        description: ID of the ensemble that was backed up.
+                        type: string
+                      memoryBytes:
+                        description: Memory of the tree, if the backup has recorded it.
+                        format: int64
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      path:
+                        description: Path of the archive, relative to the destination.
+                        type: string
+                      sha256:
+                        description: SHA-256 checksum of the archive.
+                        type: string
+                      time:
+                        description: Time at which the backup was made.
+                        format: date-time
+                        type: string
+                      zxid:
+                        description: The backup contains all writes up to this zxid.
+                        type: string
+                    required:
+                    - ensembleID
+                    - path
+                    - sha256
+                    - time
+                    - zxid
+                    type: object
+                  message:
+                    description: The decision as a sentence, with the age of the backup at that time.
+                    type: string
+                  source:
+                    description: Kind of the data.
+                    enum:
+                    - Empty
+                    - Backup
+                    - ZooKeeper
+                    - Volumes
+                    type: string
+                  time:
+                    description: Time of the decision.
+                    format: date-time
+                    type: string
+                required:
+                - message
+                - source
+                - time
+                type: object
               orphanedClaims:
                 description: Claims of this ensemble that no member uses. You can keep or delete them.
                 items:
@@ -2998,6 +3422,15 @@ spec:
                                       rule: >-
                                         size(self) <= 200 &&
                                         self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  proxy:
+                                    description: >-
+                                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                                      `http://proxy.example:3128`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                                   serviceAccountName:
                                     description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                                     maxLength: 253
@@ -3114,6 +3547,15 @@ spec:
                                         endpoint must begin with https:// or http://, and have no user, password or
                                         query
                                       rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                                  kmsKeyID:
+                                    description: >-
+                                      ID or ARN of the KMS key that each write names, for a bucket whose policy
+                                      requires that.
+                                    maxLength: 512
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                                      rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                                   prefix:
                                     description: Folder in the bucket. Defaults to its root.
                                     maxLength: 253
@@ -3125,6 +3567,15 @@ spec:
                                       rule: >-
                                         size(self) <= 200 &&
                                         self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  proxy:
+                                    description: >-
+                                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                                      `http://proxy.example:3128`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                                   region:
                                     description: Region of the bucket. Defaults to us-east-1.
                                     maxLength: 253
@@ -3139,6 +3590,12 @@ spec:
                                     x-kubernetes-validations:
                                     - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
                                       rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                  virtualHosted:
+                                    description: >-
+                                      If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                                      Write the endpoint without the bucket.
+                                    nullable: true
+                                    type: boolean
                                 required:
                                 - bucket
                                 type: object
@@ -3149,6 +3606,12 @@ spec:
                             x-kubernetes-validations:
                             - message: set exactly one of persistentVolumeClaim, s3 and azure
                               rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                          memoryBytes:
+                            description: Memory of the archive's tree, if it is known.
+                            format: int64
+                            minimum: 0.0
+                            nullable: true
+                            type: integer
                           path:
                             description: Path of the file, relative to the destination.
                             type: string
@@ -3346,12 +3809,14 @@ spec:
           rule: >-
             size(self.metadata.name) <= 40 &&
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: "bootstrap cannot change after the ensemble has begun: to restore, create another ZkEnsemble"
-          rule: "!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && (has(self.spec.bootstrap.follow) && has(oldSelf.spec.bootstrap.follow) || self.spec.bootstrap == oldSelf.spec.bootstrap)) || !has(self.status) || !has(self.status.ensembleID)"
+        - message: "bootstrap cannot change after the ensemble has begun, except to restore.latest once it has its data: to restore, create a ZkRestore or another ZkEnsemble"
+          rule: "!has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && (has(self.spec.bootstrap.follow) && has(oldSelf.spec.bootstrap.follow) || self.spec.bootstrap == oldSelf.spec.bootstrap)) || !has(self.status) || !has(self.status.ensembleID) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.restore) && has(self.spec.bootstrap.restore.latest) && (!has(oldSelf.spec.bootstrap) || has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore) && has(oldSelf.spec.bootstrap.restore.latest) || (has(oldSelf.spec.bootstrap.follow) ? has(self.status.follow) && self.status.follow.phase == 'TakenOver' : has(self.status.replicas)))) || has(self.spec.bootstrap.restore) && (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore) && has(oldSelf.spec.bootstrap.restore.latest) && !has(self.status.origin) && !has(self.status.replicas))"
         - message: "the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"
           rule: >-
             has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status)
-            || !has(self.status.ensembleID) || has(self.status.replicas)
+            || !has(self.status.ensembleID) || has(self.status.replicas) ||
+            (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore) &&
+            has(oldSelf.spec.bootstrap.restore.latest) && !has(self.status.origin) && !has(self.status.replicas))
         - message: "the ensemble still follows ZooKeeper: remove bootstrap after zke take-over, or delete this ZkEnsemble"
           rule: >-
             has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status)

@@ -121,6 +121,15 @@ spec:
                         path must be the key of the archive in the bucket, for example
                         shop/ID/NAME.zks, not a URL
                       rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                  proxy:
+                    description: >-
+                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                      `http://proxy.example:3128`.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                   serviceAccountName:
                     description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                     maxLength: 253
@@ -204,9 +213,9 @@ spec:
                 type: object
               minWait:
                 default: 10m
-                description: >-
-                  Minimum time for which an ensemble without a majority must have been
-                  unavailable before it is restored.
+                description: |-
+                  Minimum time for which an ensemble without a majority must have been unavailable before it is restored. It does not
+                  apply if all lost members answer with blank disks.
                 maxLength: 20
                 type: string
                 x-kubernetes-validations:
@@ -316,6 +325,15 @@ spec:
                         endpoint must begin with https:// or http://, and have no user, password or
                         query
                       rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                  kmsKeyID:
+                    description: >-
+                      ID or ARN of the KMS key that each write names, for a bucket whose policy
+                      requires that.
+                    maxLength: 512
+                    type: string
+                    x-kubernetes-validations:
+                    - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                      rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                   path:
                     description: The whole key of the archive, including the prefix.
                     maxLength: 1024
@@ -325,6 +343,15 @@ spec:
                         path must be the key of the archive in the bucket, for example
                         shop/ID/NAME.zks, not a URL
                       rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                  proxy:
+                    description: >-
+                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                      `http://proxy.example:3128`.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                   region:
                     description: Region of the bucket. Defaults to us-east-1.
                     maxLength: 253
@@ -347,6 +374,12 @@ spec:
                     x-kubernetes-validations:
                     - message: sha256 must be 64 hex digits, as sha256sum prints them
                       rule: size(self) <= 64 && self.matches('^[0-9a-fA-F]{64}$')
+                  virtualHosted:
+                    description: >-
+                      If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                      Write the endpoint without the bucket.
+                    nullable: true
+                    type: boolean
                 required:
                 - bucket
                 - path
@@ -431,6 +464,15 @@ spec:
                               rule: >-
                                 size(self) <= 200 &&
                                 self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           serviceAccountName:
                             description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                             maxLength: 253
@@ -547,6 +589,15 @@ spec:
                                 endpoint must begin with https:// or http://, and have no user, password or
                                 query
                               rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          kmsKeyID:
+                            description: >-
+                              ID or ARN of the KMS key that each write names, for a bucket whose policy
+                              requires that.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                              rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                           prefix:
                             description: Folder in the bucket. Defaults to its root.
                             maxLength: 253
@@ -558,6 +609,15 @@ spec:
                               rule: >-
                                 size(self) <= 200 &&
                                 self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                           region:
                             description: Region of the bucket. Defaults to us-east-1.
                             maxLength: 253
@@ -572,6 +632,12 @@ spec:
                             x-kubernetes-validations:
                             - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
                               rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          virtualHosted:
+                            description: >-
+                              If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                              Write the endpoint without the bucket.
+                            nullable: true
+                            type: boolean
                         required:
                         - bucket
                         type: object
@@ -585,6 +651,11 @@ spec:
                 required:
                 - destination
                 type: object
+              skipSafetyBackup:
+                description: |-
+                  Replaces the present data without a safety backup, so the restore cannot be undone. An ensemble without a
+                  majority still needs acceptDataLoss.
+                type: boolean
             required:
             - ensembleRef
             type: object
@@ -677,6 +748,15 @@ spec:
                                   rule: >-
                                     size(self) <= 200 &&
                                     self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                              proxy:
+                                description: >-
+                                  URL of the HTTP proxy through which the Jobs reach the store, for example
+                                  `http://proxy.example:3128`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: proxy must begin with http:// or https://, and have no user, password or path
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                               serviceAccountName:
                                 description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
                                 maxLength: 253
@@ -793,6 +873,15 @@ spec:
                                     endpoint must begin with https:// or http://, and have no user, password or
                                     query
                                   rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                              kmsKeyID:
+                                description: >-
+                                  ID or ARN of the KMS key that each write names, for a bucket whose policy
+                                  requires that.
+                                maxLength: 512
+                                type: string
+                                x-kubernetes-validations:
+                                - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                                  rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
                               prefix:
                                 description: Folder in the bucket. Defaults to its root.
                                 maxLength: 253
@@ -804,6 +893,15 @@ spec:
                                   rule: >-
                                     size(self) <= 200 &&
                                     self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                              proxy:
+                                description: >-
+                                  URL of the HTTP proxy through which the Jobs reach the store, for example
+                                  `http://proxy.example:3128`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: proxy must begin with http:// or https://, and have no user, password or path
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
                               region:
                                 description: Region of the bucket. Defaults to us-east-1.
                                 maxLength: 253
@@ -818,6 +916,12 @@ spec:
                                 x-kubernetes-validations:
                                 - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
                                   rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              virtualHosted:
+                                description: >-
+                                  If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                                  Write the endpoint without the bucket.
+                                nullable: true
+                                type: boolean
                             required:
                             - bucket
                             type: object
@@ -828,6 +932,12 @@ spec:
                         x-kubernetes-validations:
                         - message: set exactly one of persistentVolumeClaim, s3 and azure
                           rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                      memoryBytes:
+                        description: Memory of the archive's tree, if it is known.
+                        format: int64
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
                       path:
                         description: Path of the file, relative to the destination.
                         type: string
@@ -970,6 +1080,20 @@ spec:
                     format: int64
                     minimum: 0.0
                     type: integer
+                  differing:
+                    description: |-
+                      Number of existing nodes that were skipped although their data or ACL differ. spec.overwrite replaces them.
+                      Absent if the server is of 0.2.0, which does not compare them.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  differingPaths:
+                    description: The first paths of these nodes. The log of the Job has all of them.
+                    items:
+                      type: string
+                    maxItems: 1024
+                    type: array
                   dryRun:
                     default: false
                     description: True if nothing was changed, and the numbers say what a restore would do.
@@ -1010,11 +1134,14 @@ spec:
             (has(self.spec.dryRun) && self.spec.dryRun))
         - message: "safetyBackup and acceptDataLoss apply only to the whole tree: remove them, or remove path"
           rule: "!has(self.spec.path) || !(has(self.spec.safetyBackup) || (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss))"
-        - message: "the present data is backed up before it is replaced: set safetyBackup.destination"
+        - message: "the present data is backed up before it is replaced: set safetyBackup.destination, or skipSafetyBackup"
           rule: >-
             has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.safetyBackup)
-            || (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss)
-        - message: "only safetyBackup, acceptDataLoss and minWait can change, and confirmEnsembleID can be added: create another ZkRestore"
+            || (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss) ||
+            (has(self.spec.skipSafetyBackup) && self.spec.skipSafetyBackup)
+        - message: "skipSafetyBackup omits the backup before a restore of the whole tree: remove it, or remove path and safetyBackup"
+          rule: "!(has(self.spec.skipSafetyBackup) && self.spec.skipSafetyBackup) || !(has(self.spec.path) || has(self.spec.safetyBackup))"
+        - message: "only safetyBackup, skipSafetyBackup, acceptDataLoss and minWait can change, and confirmEnsembleID can be added: create another ZkRestore"
           rule: >-
             has(self.spec.ensembleRef) == has(oldSelf.spec.ensembleRef) &&
             (!has(oldSelf.spec.ensembleRef) || has(self.spec.ensembleRef) && self.spec.ensembleRef ==

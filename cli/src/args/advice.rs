@@ -8,11 +8,16 @@ use clap::{Command, CommandFactory as _};
 use super::CommandLine;
 
 /// The files that are not named after their commands. Files without a command may name only global options.
-const COMMANDS_OF_FILE: [(&str, &[&str]); 16] = [
+const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("bucket", &["backups"]),
+    ("claim", &["backups"]),
+    ("destination", &["backups"]),
     ("in_place", &["restore"]),
+    ("latest", &["restore"]),
     ("leader", &["move-leader"]),
     ("new_ensemble", &["restore"]),
+    ("origin", &["restore"]),
+    ("protection", &["backup"]),
     ("read", &["ls", "tree", "du"]),
     ("request", &["restore"]),
     ("shell", &["take-over"]),
@@ -27,8 +32,16 @@ const COMMANDS_OF_FILE: [(&str, &[&str]); 16] = [
     ("write", &["set", "rm"]),
 ];
 /// The rest of a line after one of these belongs to another program.
-const OTHER_PROGRAMS: [&str; 7] =
-    ["zkd --follow", "zkd recover", "zkd tail", "[\"zkd\"", "kubectl ", "openssl ", ".args("];
+const OTHER_PROGRAMS: &[&str] = &[
+    "task.command",
+    "zkd --follow",
+    "zkd recover",
+    "zkd tail",
+    "[\"zkd\"",
+    "kubectl ",
+    "openssl ",
+    ".args(",
+];
 
 #[test]
 fn messages_name_only_commands_and_options_that_exist() {

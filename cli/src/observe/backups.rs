@@ -1,27 +1,24 @@
-//! `backups`: lists the backups in a bucket or a directory, or the ZkBackups. It reads no archive beyond its header.
+//! `backups`: lists the backups at a destination, or the ZkBackups. It reads no archive beyond its header.
 
 use anyhow::Result;
 use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
-use zke_api::ZkBackup;
-use zke_backups::{Listed, Location, is_encrypted};
+use zke_api::{LOST_WRITES_ANNOTATION, RESTORE_LABEL, ZkBackup};
+use zke_backups::{FlawKind, Listed, Purpose, is_encrypted};
 
 use crate::exit::Exit;
 use crate::output::{self, Format, PLAIN, cell, table};
 use crate::reach::ConnectOptions;
-use crate::reach::archive::{blocking, stored};
-use crate::reach::bucket::BucketOptions;
+use crate::reach::archive::stored;
 use crate::reach::cluster::{Cluster, name_of};
+use crate::reach::destination::{Address, DestinationOptions};
 
 #[derive(Args)]
 pub struct Backups {
-    /// s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or a directory [default: the ZkBackups of the namespace, or those of -e]
-    #[arg(value_name = "URL|DIR")]
-    location: Option<String>,
     #[command(flatten)]
-    bucket: BucketOptions,
+    destination: DestinationOptions,
 }
 
 #[derive(Default, Serialize)]
@@ -32,25 +29,21 @@ struct Row {
     ensemble: Option<String>,
     time: Timestamp,
     size_bytes: Option<u64>,
+    znodes: Option<u64>,
     zxid: Option<String>,
+    purpose: Option<Purpose>,
     encrypted: bool,
     claim: Option<String>,
-    /// The URL or the file. `None` for an archive on a claim.
+    /// The URL or the file. `None` for a ZkBackup on a claim.
     url: Option<String>,
 }
 
 pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Result<()> {
-    let mut rows = match &asked.location {
-        Some(location) => {
-            let location = location.parse()?;
-            let access = asked.bucket.access(place, &location, None).await?;
-            blocking(move || {
-                Ok(zke_backups::list(&location, &access)?
-                    .into_iter()
-                    .map(|it| of_listed(&location, it))
-                    .collect())
-            })
-            .await?
+    let asked = &asked.destination;
+    let mut rows: Vec<Row> = match asked.find(place).await? {
+        Some(destination) => {
+            let listing = destination.list(place, &asked.claim).await?;
+            listing.into_iter().filter_map(|listed| of_listed(&destination.address, listed)).collect()
         }
         None if place.is_kubernetes() => {
             asked.bucket.expect_unused("name its URL")?;
@@ -73,33 +66,60 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
             [&row.name, &row.phase, &row.ensemble, &row.zxid, &row.claim, &row.url]
                 .map(|text| cell(text.as_ref()));
         let (time, size) = (format!("{:.0}", row.time), cell(row.size_bytes.map(output::bytes)));
-        (PLAIN, [name, phase, time, ensemble, size, zxid, claim, url])
+        let purpose = cell(row.purpose.filter(|it| *it != Purpose::Regular).map(|it| format!("{it:?}")));
+        (PLAIN, [name, phase, time, ensemble, size, cell(row.znodes), zxid, purpose, claim, url])
     };
-    let head = ["NAME", "PHASE", "TIME", "ENSEMBLE", "SIZE", "ZXID", "CLAIM", "URL"];
+    let head = ["NAME", "PHASE", "TIME", "ENSEMBLE", "SIZE", "ZNODES", "ZXID", "PURPOSE", "CLAIM", "URL"];
     format.print(&rows, || table(head, rows.iter().map(cells)))
 }
 
-fn of_listed(location: &Location, listed: Listed) -> Row {
-    Row {
+/// Returns the row of a backup, and warns of a flaw. An archive without a manifest has a row only in a folder, where
+/// people put copies.
+fn of_listed(destination: &Address, listed: Listed) -> Option<Row> {
+    let url = destination.join(&listed.path).to_string();
+    if let Some(flaw) = &listed.flaw {
+        output::warn(&format!("{url}: {}", flaw.message));
+        if flaw.kind != FlawKind::NoManifest || destination.url().is_some() {
+            return None;
+        }
+    }
+    Some(Row {
         ensemble: listed.ensemble,
         time: Timestamp::from_millisecond(listed.created_ms).unwrap_or_default(),
         size_bytes: Some(listed.size_bytes),
+        znodes: listed.artifact.and_then(|artifact| artifact.znodes),
         zxid: listed.zxid,
-        encrypted: is_encrypted(&listed.path),
-        url: Some(location.join(&listed.path).to_string()),
+        purpose: Some(listed.purpose),
+        encrypted: is_encrypted(&url),
+        url: Some(url),
         ..Row::default()
-    }
+    })
 }
 
 fn of_object(backup: &Value) -> Row {
     let text = |field| Some(backup.pointer(field)?.as_str()?.to_owned());
     let time = text("/status/startTime").or(text("/metadata/creationTimestamp"));
+    let purpose = if backup["metadata"]["labels"][RESTORE_LABEL].is_string() {
+        Purpose::Safety
+    } else if backup["metadata"]["annotations"][LOST_WRITES_ANNOTATION].is_string() {
+        Purpose::LostWrites
+    } else {
+        Purpose::Regular
+    };
+    if backup["status"]["phase"] != "Succeeded" && stored(backup).is_some() {
+        output::note(&format!(
+            "{} is the copy of a ZkBackup that had succeeded: it can be restored",
+            name_of(backup)
+        ));
+    }
     Row {
         name: Some(name_of(backup).to_owned()),
         phase: text("/status/phase"),
         ensemble: text("/spec/ensembleRef/name"),
         time: time.and_then(|time| time.parse().ok()).unwrap_or_default(),
         size_bytes: backup["status"]["artifact"]["sizeBytes"].as_u64(),
+        znodes: backup["status"]["artifact"]["znodes"].as_u64(),
+        purpose: Some(purpose),
         zxid: text("/status/artifact/zxid"),
         encrypted: backup.pointer("/spec/destination/encryption").is_some(),
         claim: text("/spec/destination/persistentVolumeClaim/claimName"),

@@ -7,21 +7,23 @@ use clap::Args;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use zke_api::{ZkBackup, ZkBackupSchedule};
-use zke_backups::Location;
+use zke_backups::is_encrypted;
 
-use super::{Wait, data_dir, done, readiness, zkd};
+use super::{Wait, data_dir, done, ignored, protection, readiness, zkd};
 use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{self, Format};
-use crate::reach::Target;
 use crate::reach::bucket::BucketOptions;
+use crate::reach::claim::ClaimOptions;
 use crate::reach::cluster::Managed;
+use crate::reach::destination::{Address, Destination};
+use crate::reach::{ConnectOptions, Target};
 
 #[derive(Args)]
 pub struct Backup {
     #[command(flatten)]
     pub named: EnsembleName,
-    /// A volume claim, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of the schedule or the last backup].
+    /// A volume claim, pvc://CLAIM/FOLDER, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of the schedule or the last backup].
     /// Outside Kubernetes: a directory or a URL
     #[arg(long, value_name = "CLAIM|DIR|URL")]
     to: Option<String>,
@@ -42,14 +44,16 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             .clone()
             .unwrap_or_else(|| format!("{prefix}-{}", Timestamp::now().strftime("%Y%m%d%H%M%S")))
     };
-    let location: Option<Location> = asked.to.as_deref().map(str::parse).transpose()?;
-    if asked.bucket.settings.names_bucket() && !matches!(location, Some(Location::Url(_))) {
+    let location: Option<Address> = asked.to.as_deref().map(str::parse).transpose()?;
+    let service = location.as_ref().and_then(Address::url).map(|url| url.service);
+    if asked.bucket.settings.names_bucket() && service.is_none() {
         return Err(Exit::Usage
             .because("the options for a bucket need --to s3://BUCKET/PREFIX or az://CONTAINER/PREFIX"));
     }
+    ignored::warn_of_common(target.place, service.as_slice());
     let Some(managed) = &target.managed else {
         let socket = data_dir(target.place)?.join("admin.sock");
-        let Some((to, location)) = asked.to.as_ref().zip(location) else {
+        let Some((to, Address::Direct(location))) = asked.to.as_ref().zip(location) else {
             return Err(Exit::Usage.because("name the directory or the URL for the archive with --to"));
         };
         let environment = asked.bucket.environment(target.place, &location).await?;
@@ -59,13 +63,27 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
         let below = report["artifact"]["path"].as_str().unwrap_or_default().to_owned();
         let file = Path::new(to).join(&below).display().to_string();
         report["file"] = file.as_str().into();
+        if !is_encrypted(&file) {
+            let folder = location.join(report["artifact"]["ensembleID"].as_str().unwrap_or_default());
+            warn_of_encrypted(
+                target.place,
+                Destination { address: Address::Direct(folder), bucket: asked.bucket.clone() },
+            )
+            .await;
+        }
         return done(format, report, &message.replacen(&below, &file, 1));
     };
     let destination = match &location {
         Some(location) => asked.bucket.destination(location)?,
-        None => asked.bucket.encrypted(usual_destination(managed).await?),
+        None => asked.bucket.encrypted(usual_destination(managed).await?.ok_or_else(|| {
+            Exit::Usage.because("no earlier backup is known: name a PersistentVolumeClaim or a URL with --to")
+        })?),
     };
     asked.bucket.expect_key_used(&destination)?;
+    let files: &[&str] =
+        if service.is_some() { &["store-ca-file", "backup-key-file"] } else { &["backup-key-file"] };
+    ignored::warn(target.place, files, "a Job reads only Secrets: see --ca-secret and --encryption-secret");
+    warn_of_less_protection(managed, &destination).await;
     // The operator would wait for a mistyped Secret until the deadline of the backup.
     for secret in asked.bucket.settings.secrets() {
         match managed.cluster.expect_exists("", "Secret", secret).await {
@@ -90,13 +108,41 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
     asked.wait.follow(&name, &output::progress("backing up", None), format, poll).await
 }
 
-async fn usual_destination(managed: &Managed) -> Result<Value> {
-    if let Some(mut schedule) = managed.referring::<ZkBackupSchedule>().await?.pop() {
-        return Ok(schedule["spec"]["template"]["destination"].take());
+/// Compares a destination with the ensemble, and with its schedules and its last backup as far as the user may see them.
+pub(super) async fn warn_of_less_protection(managed: &Managed, destination: &Value) {
+    let schedules = managed.referring::<ZkBackupSchedule>().await.unwrap_or_default();
+    let mut others: Vec<_> =
+        schedules.iter().map(|it| it["spec"]["template"]["destination"].clone()).collect();
+    if let Some(last) = &managed.status.backup {
+        others.extend(
+            managed
+                .cluster
+                .get::<ZkBackup>(&last.last_backup)
+                .await
+                .map(|it| it["spec"]["destination"].clone()),
+        );
     }
-    let last = managed.status.backup.as_ref();
-    let last = last.ok_or_else(|| {
-        Exit::Usage.because("no earlier backup is known: name a PersistentVolumeClaim or a URL with --to")
-    })?;
-    Ok(managed.cluster.get::<ZkBackup>(&last.last_backup).await?["spec"]["destination"].take())
+    protection::of_backup(destination, &others, &managed.object["spec"])
+        .iter()
+        .for_each(|warning| output::warn(warning));
+}
+
+/// Warns if the backup before the new one is encrypted. Best effort: the new backup is already stored.
+async fn warn_of_encrypted(place: &ConnectOptions, folder: Destination) {
+    let listing = folder.list(place, &ClaimOptions::default()).await.unwrap_or_default();
+    if let Some(previous) = listing.iter().rev().nth(1).filter(|backup| is_encrypted(&backup.path)) {
+        output::warn(&format!(
+            "the new backup is not encrypted, unlike {}: add --backup-key-file",
+            previous.path
+        ));
+    }
+}
+
+/// Returns the destination of the ensemble's schedule, or else that of its last backup.
+pub(super) async fn usual_destination(managed: &Managed) -> Result<Option<Value>> {
+    if let Some(mut schedule) = managed.referring::<ZkBackupSchedule>().await?.pop() {
+        return Ok(Some(schedule["spec"]["template"]["destination"].take()));
+    }
+    let Some(last) = &managed.status.backup else { return Ok(None) };
+    Ok(Some(managed.cluster.get::<ZkBackup>(&last.last_backup).await?["spec"]["destination"].take()))
 }

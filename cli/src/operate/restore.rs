@@ -1,8 +1,10 @@
 //! `restore`: its arguments, and the choice between a new ensemble, a restore in place, and a subtree.
 
 mod in_place;
+mod latest;
 mod needs;
 mod new_ensemble;
+mod origin;
 mod request;
 mod spec;
 mod subtree;
@@ -14,21 +16,33 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 use kube::api::DynamicObject;
-use serde_json::{Value, json};
-use zke_backups::{Archive, Location, Url};
+use serde_json::Value;
 
-use super::{Wait, data_dir, done, zkd};
+use self::origin::Origin;
+use super::{Wait, data_dir, done, protection, zkd};
 use crate::exit::Exit;
-use crate::output::Format;
+use crate::output::{self, Format};
 use crate::reach::ConnectOptions;
-use crate::reach::archive::{blocking, is_object_name, succeeded};
 use crate::reach::bucket::BucketOptions;
-use crate::reach::cluster::Cluster;
+use crate::reach::claim::ClaimOptions;
+use crate::reach::destination::Address;
 
 #[derive(Args)]
 pub struct Restore {
-    /// The ZkBackup, or the URL of an archive. Outside Kubernetes: a file or a URL, with --data-dir for an empty directory
-    backup: String,
+    /// The ZkBackup, the URL of an archive, or pvc://CLAIM/PATH. Outside Kubernetes: a file or a URL, with --data-dir for
+    /// an empty directory
+    #[arg(required_unless_present = "latest")]
+    backup: Option<String>,
+    /// Restore the newest backup, except safety backups. BACKUP is then a destination [default: that of the schedule or
+    /// the last backup]
+    #[arg(long)]
+    latest: bool,
+    /// With --latest: the ensemble that was backed up [default: the one that is restored]
+    #[arg(long, value_name = "NAMESPACE/NAME|ID", requires = "latest")]
+    of: Option<String>,
+    /// The checksum of the archive that --latest has chosen.
+    #[arg(skip)]
+    sha256: Option<String>,
     /// Change nothing. Print the manifest or, with --path, the znodes that would be restored
     #[arg(long, requires = "mode", conflicts_with = "no_wait")]
     dry_run: bool,
@@ -42,6 +56,8 @@ pub struct Restore {
     subtree: Subtree,
     #[command(flatten)]
     bucket: BucketOptions,
+    #[command(flatten)]
+    claim: ClaimOptions,
 }
 
 #[derive(Args)]
@@ -75,6 +91,9 @@ struct InPlace {
     /// The destination of the safety backup [default: that of the backup]
     #[arg(long, value_name = "CLAIM|URL")]
     safety_backup_to: Option<String>,
+    /// Do not back up the present data. It cannot be brought back
+    #[arg(long, conflicts_with = "safety_backup_to")]
+    skip_safety_backup: bool,
     /// If the ensemble has lost its majority: continue without a safety backup
     #[arg(long)]
     accept_data_loss: bool,
@@ -95,13 +114,11 @@ struct Subtree {
     overwrite: bool,
 }
 
-/// A backup that a Job can read.
-enum Origin {
-    Object(Value),
-    Bucket(Url),
-}
-
-pub async fn run(place: &ConnectOptions, asked: &Restore, format: Format) -> Result<()> {
+pub async fn run(place: &ConnectOptions, mut asked: Restore, format: Format) -> Result<()> {
+    if asked.latest {
+        latest::choose(place, &mut asked).await?;
+    }
+    let asked = &asked;
     if let Some(path) = &asked.subtree.path {
         return subtree::run(&place.find(None).await?, asked, path, format).await;
     }
@@ -129,29 +146,8 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, format: Format) -> Res
 }
 
 impl Restore {
-    async fn origin(&self, cluster: &Cluster) -> Result<Origin> {
-        match self.backup.parse()? {
-            Location::Url(url) => Ok(Origin::Bucket(url)),
-            _ if is_object_name(&self.backup) => Ok(Origin::Object(succeeded(cluster, &self.backup).await?)),
-            file => Err(Exit::Usage.because(format!(
-                "a Job cannot read the file {file}: name a ZkBackup or a URL, as zke backups lists them"
-            ))),
-        }
-    }
-
-    /// Returns the fields that name the archive in `bootstrap.restore` and in a ZkRestore.
-    fn source(&self, origin: &Origin) -> Result<Value> {
-        match origin {
-            Origin::Object(_) => Ok(self.bucket.encrypted(json!({"backupRef": {"name": self.backup}}))),
-            Origin::Bucket(url) => self.bucket.source(url),
-        }
-    }
-
-    /// Reads the spec from the header of an archive. Old archives have none.
-    async fn recorded_spec(&self, place: &ConnectOptions, url: &Url) -> Result<Option<String>> {
-        let location = Location::Url(url.clone());
-        let access = self.bucket.access(place, &location, None).await?;
-        blocking(move || Ok(Archive::open(&location, &access)?.header().spec.clone())).await
+    fn backup(&self) -> &str {
+        self.backup.as_deref().unwrap_or_default()
     }
 
     async fn by_zkd(
@@ -159,8 +155,22 @@ impl Restore {
         place: &ConnectOptions,
         arguments: impl FnOnce(&mut Command) -> &mut Command,
     ) -> Result<(Value, String)> {
-        let environment = self.bucket.environment(place, &self.backup.parse()?).await?;
-        zkd("restore", |zkd| arguments(zkd.arg(&self.backup)).envs(environment))
+        let location = self.backup().parse()?;
+        let environment = self.bucket.environment(place, &location).await?;
+        let origin = Origin::Archive(Address::Direct(location));
+        self.warn_of_ignored(place, &origin);
+        // If the archive cannot be read, zkd reports that.
+        let had = protection::of(&self.record(place, &origin).await.unwrap_or_default()["spec"]);
+        if !had.is_empty() {
+            output::warn(&format!(
+                "the data was protected with {}. A restore changes no settings: check that the zoo.cfg has them",
+                had.join(", ")
+            ));
+        }
+        zkd("restore", |zkd| {
+            zkd.args(self.sha256.iter().flat_map(|sha256| ["--sha256", sha256]));
+            arguments(zkd.arg(self.backup())).envs(environment)
+        })
     }
 }
 

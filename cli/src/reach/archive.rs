@@ -10,7 +10,10 @@ use zke_backups::{Access, Location};
 use super::ConnectOptions;
 use super::bucket::BucketOptions;
 use super::cluster::Cluster;
-use crate::exit::Exit;
+use super::destination::Address;
+use crate::exit::{Exit, sentence};
+
+const COPY_IT: &str = "copy it as docs/tasks/restore-subtree.md shows, and name the copy";
 
 /// An archive that this process can open.
 pub struct Located {
@@ -23,7 +26,9 @@ pub struct Located {
 impl Located {
     pub async fn find(place: &ConnectOptions, backup: &str, bucket: &BucketOptions) -> Result<Self> {
         if !is_object_name(backup) || !place.is_kubernetes() || Path::new(backup).is_file() {
-            let location = backup.parse()?;
+            let Address::Direct(location) = backup.parse()? else {
+                return Err(Exit::Usage.because(format!("only a pod can read {backup}: {COPY_IT}")));
+            };
             return Ok(Self { access: bucket.access(place, &location, None).await?, location, sha256: None });
         }
         let cluster = Cluster::connect(place).await.with_context(|| format!("{backup} is not a file"))?;
@@ -31,7 +36,7 @@ impl Located {
             stored(&succeeded(&cluster, backup).await?).context("cannot read the ZkBackup: update zke")?;
         let Some(url) = stored.url() else {
             return Err(Exit::Usage.because(format!(
-                "ZkBackup {backup} is the file {} on {}, which only a pod can read: copy it as docs/tasks/restore-subtree.md shows, and name the copy",
+                "ZkBackup {backup} is the file {} on {}, which only a pod can read: {COPY_IT}",
                 stored.file(),
                 stored.destination
             )));
@@ -46,11 +51,17 @@ pub fn is_object_name(backup: &str) -> bool {
     !backup.contains(['/', '.'])
 }
 
-/// Reads a ZkBackup that must have succeeded.
+/// Reads a ZkBackup that must have succeeded, or be the copy of one that has.
 pub async fn succeeded(cluster: &Cluster, name: &str) -> Result<Value> {
-    let backup = cluster.get::<ZkBackup>(name).await?;
+    let backup = cluster.get::<ZkBackup>(name).await.map_err(|error| match Exit::of(&error) {
+        Exit::NotFound => Exit::NotFound.because(format!(
+            "{}. Its archive may still exist: list the destination with zke backups URL or zke backups pvc://CLAIM",
+            sentence(&error)
+        )),
+        _ => error,
+    })?;
     ensure!(
-        backup["status"]["phase"] == "Succeeded",
+        backup["status"]["phase"] == "Succeeded" || stored(&backup).is_some(),
         "ZkBackup {name} has not succeeded: kubectl -n {} describe zkb {name} says why. Wait if it still runs, or choose another one",
         cluster.namespace
     );

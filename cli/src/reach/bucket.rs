@@ -9,22 +9,27 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
-use zke_api::{Destination, ENCRYPTION_KEY, STORE_CA_KEY, SecretRef};
+use zke_api::{Destination, ENCRYPTION_KEY, STORE_CA_KEY, SecretRef, virtual_host};
 use zke_backups::{Access, Keys, Location, Service, StoreArgs, Url, is_encrypted};
 
 use super::ConnectOptions;
 use super::cluster::{Cluster, secret_values};
+use super::destination::Address;
 use crate::exit::Exit;
+use crate::output;
 
 type Variables = BTreeMap<String, String>;
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(next_help_heading = "Bucket and encryption")]
 pub struct BucketOptions {
     #[command(flatten)]
     pub settings: BucketSettings,
     #[command(flatten)]
     files: StoreArgs,
+    /// Whether the settings are those of a destination in Kubernetes, so that the environment does not complete them.
+    #[arg(skip)]
+    is_stored: bool,
 }
 
 /// The options that a destination in Kubernetes also has.
@@ -39,6 +44,15 @@ pub struct BucketSettings {
     /// The Azure storage account [default: AZURE_STORAGE_ACCOUNT_NAME]
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
+    /// Address the S3 bucket as BUCKET.HOST instead of HOST/BUCKET
+    #[arg(long)]
+    virtual_hosted: bool,
+    /// The KMS key that each write to the S3 bucket names
+    #[arg(long, value_name = "ID|ARN")]
+    kms_key_id: Option<String>,
+    /// The HTTP proxy through which the object store is reached
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
     /// The Secret with the keys of the bucket. Without it, this command uses the keys in its environment
     #[arg(long, value_name = "NAME")]
     credentials_secret: Option<String>,
@@ -50,7 +64,7 @@ pub struct BucketSettings {
     ca_secret: Option<String>,
     /// The Secret with the age key of the backup, in key.txt
     #[arg(long, value_name = "NAME")]
-    encryption_secret: Option<String>,
+    pub encryption_secret: Option<String>,
 }
 
 impl BucketOptions {
@@ -60,6 +74,34 @@ impl BucketOptions {
             self.settings == BucketSettings::default(),
             &format!("the options for a bucket are not used: {advice}"),
         )
+    }
+
+    /// Completes the options from a destination in Kubernetes.
+    pub fn or_stored(&self, stored: &Destination) -> Self {
+        Self {
+            settings: self.settings.clone().or_stored(stored, &Access::default()),
+            is_stored: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the options for the destination of a ZkBackup, with the identity and the Secrets that the user has named.
+    pub fn with_address_of(&self, stored: &Destination) -> Self {
+        let BucketSettings { credentials_secret, service_account, ca_secret, encryption_secret, .. } =
+            self.settings.clone();
+        let settings = BucketSettings {
+            credentials_secret,
+            service_account,
+            ca_secret,
+            encryption_secret,
+            ..BucketSettings::default()
+        };
+        Self { settings, ..self.clone() }.or_stored(stored)
+    }
+
+    /// Returns the options for reading manifests and for deleting, which work without the key of the archives.
+    pub fn without_encryption_secret(&self) -> Self {
+        Self { settings: BucketSettings { encryption_secret: None, ..self.settings.clone() }, ..self.clone() }
     }
 
     /// Returns the access of this process to `location`. `stored` is the destination of its ZkBackup, if it has one.
@@ -73,7 +115,9 @@ impl BucketOptions {
         let mut settings = self.settings.clone();
         if let Some(stored) = stored {
             settings = settings.or_stored(stored, &access);
-        } else if let Location::Url(url) = location {
+        } else if let Location::Url(url) = location
+            && !self.is_stored
+        {
             settings = settings.or_variables(url.service, &access.variables);
         }
         let secret =
@@ -93,6 +137,7 @@ impl BucketOptions {
             access.variables = secret(name).await?;
         }
         access.variables = settings.variables(url, access.variables)?;
+        access.endpoint_warning(location).inspect(|warning| output::warn(warning));
         Ok(access)
     }
 
@@ -121,22 +166,42 @@ impl BucketOptions {
     }
 
     /// Returns the destination of a ZkBackup: a claim, or a prefix in a bucket.
-    pub fn destination(&self, to: &Location) -> Result<Value> {
-        match to {
-            Location::Url(url) => self.object(url, "prefix"),
-            Location::File(claim) => {
-                Ok(self.encrypted(json!({"persistentVolumeClaim": {"claimName": claim}})))
-            }
-        }
+    pub fn destination(&self, to: &Address) -> Result<Value> {
+        let claim = match to {
+            Address::Direct(Location::Url(url)) => return self.object(url, "prefix"),
+            Address::Direct(Location::File(claim)) => json!({"claimName": claim}),
+            Address::Claim(folder) if folder.path.is_empty() => json!({"claimName": folder.claim}),
+            Address::Claim(folder) => json!({"claimName": folder.claim, "subPath": folder.path}),
+        };
+        Ok(self.encrypted(json!({"persistentVolumeClaim": claim})))
     }
 
-    /// Returns the source of a restore from a bucket.
-    pub fn source(&self, url: &Url) -> Result<Value> {
-        expect(
-            self.settings.encryption_secret.is_some() || !is_encrypted(&url.key),
-            "the backup is encrypted: name the Secret with its key with --encryption-secret",
-        )?;
-        self.object(url, "path")
+    /// Returns the source of a restore from a bucket or a claim.
+    pub fn source(&self, archive: &Address, sha256: Option<&str>) -> Result<Value> {
+        let (mut source, kind) = match archive {
+            Address::Direct(Location::File(file)) => {
+                return Err(Exit::Usage.because(format!(
+                    "a Job cannot read the file {}: name a ZkBackup, a URL or pvc://CLAIM/PATH, as zke backups lists them",
+                    file.display()
+                )));
+            }
+            _ if self.settings.encryption_secret.is_none() && is_encrypted(&archive.to_string()) => {
+                return Err(Exit::Usage.because(
+                    "the backup is encrypted: name the Secret with its key with --encryption-secret",
+                ));
+            }
+            Address::Direct(Location::Url(url)) => {
+                (self.object(url, "path")?, if url.service == Service::S3 { "s3" } else { "azure" })
+            }
+            Address::Claim(file) => {
+                let kind = "persistentVolumeClaim";
+                (self.encrypted(json!({kind: {"claimName": file.claim, "path": file.path}})), kind)
+            }
+        };
+        if let Some(sha256) = sha256 {
+            source[kind]["sha256"] = sha256.into();
+        }
+        Ok(source)
     }
 
     /// Adds --encryption-secret to a destination or a source.
@@ -156,7 +221,11 @@ impl BucketOptions {
     }
 
     fn object(&self, url: &Url, key_field: &str) -> Result<Value> {
-        let settings = self.settings.clone().or_variables(url.service, &self.files.load()?.variables);
+        let environment = if self.is_stored { Variables::new() } else { self.files.load()?.variables };
+        let settings = self.settings.clone().or_variables(url.service, &environment);
+        let of_job =
+            Access { variables: settings.clone().addressed(url, Variables::new()), ..Access::default() };
+        of_job.endpoint_warning(&Location::Url(url.clone())).inspect(|warning| output::warn(warning));
         Ok(self.encrypted(settings.object(url, key_field)?))
     }
 }
@@ -165,6 +234,11 @@ impl BucketSettings {
     /// The names of all Secrets in the options.
     pub fn secrets(&self) -> impl Iterator<Item = &String> {
         [&self.credentials_secret, &self.ca_secret, &self.encryption_secret].into_iter().flatten()
+    }
+
+    /// Whether the options name the identity of a Job, or its CA.
+    pub fn names_access(&self) -> bool {
+        [&self.credentials_secret, &self.service_account, &self.ca_secret].iter().any(|name| name.is_some())
     }
 
     /// Whether any option is set that only a bucket uses.
@@ -195,12 +269,25 @@ impl BucketSettings {
         let service = if stored.azure.is_some() { Service::Azure } else { Service::S3 };
         let variables =
             stored.environment().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        let (own, access) =
-            (self.or_variables(service, &variables), stored.access().cloned().unwrap_or_default());
+        let s3 = stored.s3.as_ref().map(|s3| &s3.store);
+        // In the variables, a virtual-hosted endpoint has the name of its bucket.
+        let endpoint = self.endpoint.clone().or(s3.and_then(|s3| s3.endpoint.clone()));
+        let (own, access) = (
+            Self { endpoint, ..self }.or_variables(service, &variables),
+            stored.access().cloned().unwrap_or_default(),
+        );
         let or = |own: Option<String>, stored: Option<SecretRef>| own.or(stored.map(|secret| secret.name));
         let key = stored.encryption.clone().map(|encryption| encryption.secret_ref);
+        let keeps_identity = own.credentials_secret.is_none() && own.service_account.is_none();
         Self {
-            credentials_secret: or(own.credentials_secret, access.credentials_secret_ref),
+            virtual_hosted: own.virtual_hosted || s3.is_some_and(|s3| s3.virtual_hosted == Some(true)),
+            kms_key_id: own.kms_key_id.or(s3.and_then(|s3| s3.kms_key_id.clone())),
+            proxy: own.proxy.or(access.proxy),
+            service_account: own.service_account.or(access.service_account_name.filter(|_| keeps_identity)),
+            credentials_secret: or(
+                own.credentials_secret,
+                access.credentials_secret_ref.filter(|_| keeps_identity),
+            ),
             ca_secret: or(own.ca_secret, access.ca_secret_ref.filter(|_| given.ca_pem.is_none())),
             encryption_secret: or(own.encryption_secret, key.filter(|_| given.keys.is_none())),
             ..own
@@ -209,7 +296,7 @@ impl BucketSettings {
 
     /// Adds the address to the `variables` of the Secret or the environment. Fails if they have no credentials, because
     /// the library would then wait for the metadata address of a cloud.
-    fn variables(mut self, url: &Url, mut variables: Variables) -> Result<Variables> {
+    fn variables(self, url: &Url, mut variables: Variables) -> Result<Variables> {
         let (advice, keys, identities): (_, &[&str], &[&str]) = match url.service {
             Service::S3 => (
                 "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
@@ -238,11 +325,23 @@ impl BucketSettings {
                 ),
             }));
         }
+        Ok(self.addressed(url, variables))
+    }
+
+    fn addressed(mut self, url: &Url, mut variables: Variables) -> Variables {
+        if self.virtual_hosted && url.service == Service::S3 {
+            self.endpoint = self.endpoint.map(|endpoint| virtual_host(&endpoint, &url.bucket));
+            variables.insert("AWS_VIRTUAL_HOSTED_STYLE_REQUEST".to_owned(), "true".to_owned());
+        }
         for (name, value) in self.address(url.service) {
             variables.remove(name);
             variables.extend(value.take().map(|value| (name.to_owned(), value)));
         }
-        Ok(variables)
+        let proxy = if url.service == Service::S3 { "AWS_PROXY_URL" } else { "AZURE_PROXY_URL" };
+        for (name, value) in [(proxy, self.proxy), ("AWS_SSE_KMS_KEY_ID", self.kms_key_id)] {
+            variables.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        variables
     }
 
     fn object(&self, url: &Url, key_field: &str) -> Result<Value> {
@@ -251,7 +350,13 @@ impl BucketSettings {
             &format!("a Job needs access to {url}: add --credentials-secret or --service-account"),
         )?;
         let (kind, mut store) = match url.service {
-            Service::S3 => ("s3", json!({"bucket": url.bucket, "region": self.region})),
+            Service::S3 => {
+                let virtual_hosted = self.virtual_hosted.then_some(true);
+                (
+                    "s3",
+                    json!({"bucket": url.bucket, "region": self.region, "virtualHosted": virtual_hosted, "kmsKeyID": self.kms_key_id}),
+                )
+            }
             Service::Azure => {
                 expect(self.account.is_some(), "name the storage account with --account")?;
                 ("azure", json!({"container": url.bucket, "account": self.account}))
@@ -260,6 +365,7 @@ impl BucketSettings {
         let reference = |name: &Option<String>| name.as_ref().map(|name| json!({"name": name})).into();
         store[key_field] = json!(Some(&url.key).filter(|key| !key.is_empty()));
         store["endpoint"] = json!(self.endpoint);
+        store["proxy"] = json!(self.proxy.as_ref().filter(|proxy| !proxy.is_empty()));
         store["serviceAccountName"] = json!(self.service_account);
         store["credentialsSecretRef"] = reference(&self.credentials_secret);
         store["caSecretRef"] = reference(&self.ca_secret);

@@ -81,6 +81,50 @@ fn undo_an_accident(setup: &str, to: &str) -> Result<Shell> {
     Ok(shell)
 }
 
+#[test]
+fn the_latest_backup_is_restored_and_old_ones_are_pruned() -> Result<()> {
+    let (_servers, shell) = filled("")?;
+    shell.expect("zke backup --to b --name first --backup-key-file key", &[])?;
+    shell.expect(
+        "zke backup --to b --name second --no-wait --user a:b --store-ca-file /dev/null",
+        &[
+            "not encrypted, unlike first.zks.age",
+            "--no-wait is ignored",
+            "--user is ignored",
+            "--store-ca-file is ignored",
+        ],
+    )?;
+    ensure!(
+        !shell.expect("zke create /app/new 1 && zke backup --to b --name third", &[])?.contains("warning")
+    );
+    // This is the name of a safety backup of 0.2.0.
+    shell.expect("zke rm /app/new && zke backup --to b --name r-safety-0123abcd-4567cdef", &[])?;
+    let listed = shell.json("zke backups b")?;
+    assert_eq!(
+        json!([listed[1]["znodes"], listed[2]["znodes"], listed[3]["purpose"]]),
+        json!([10, 11, "Safety"])
+    );
+    let latest = "zke restore b --latest --path /app";
+    shell.expect(
+        &format!("{latest} --region x"),
+        &["third.zks", "with 11 znodes", "1 znode created", "--region is ignored"],
+    )?;
+    shell.expect(&format!("{latest} --of a/zk"), &["third.zks", "[exit 1]"])?;
+
+    shell.expect("zke prune b", &["--keep-last", "[exit 2]"])?;
+    shell.expect("zke prune b --keep-last 1 --keep-within 1d", &["0 backups deleted, 4 kept"])?;
+    shell.expect("zke prune b --keep-last 1 --dry-run", &["2 backups deleted, 2 kept (dry run"])?;
+    shell.expect("zke prune b --keep-last 2", &["1 backup deleted, 3 kept"])?;
+    ensure!(!shell.expect("ls b/*", &["second.zks"])?.contains("first"));
+
+    shell.expect(
+        "for file in b/*/third.zks; do echo >> $file; done; zke backups b",
+        &["third.zks: it has", "second.zks"],
+    )?;
+    shell.expect(latest, &["third.zks", "second.zks", "[exit 1]"])?;
+    shell.expect("zke prune b --keep-last 1", &["0 backups deleted"]).map(drop)
+}
+
 mod bucket {
     use zke_kit::stores::Store;
 
@@ -95,6 +139,16 @@ mod bucket {
         let shell = undo_an_accident(&setup, &store.url("shop"))?;
         let list = format!("zke backups {} --endpoint {}", store.url("shop"), store.endpoint());
         shell.expect(&format!("export AWS_ENDPOINT_URL=wrong; {list}"), &["z.zks"])?;
-        shell.expect(&format!("export AWS_SECRET_ACCESS_KEY=wrong; {list}"), &["[exit 4]"]).map(drop)
+        shell.expect(&format!("export AWS_SECRET_ACCESS_KEY=wrong; {list}"), &["[exit 4]"])?;
+        shell.expect(
+            &format!("{list}/backups || true"),
+            &["warning: the endpoint contains the name of the bucket"],
+        )?;
+        shell.expect(
+            &format!("zke prune {} --keep-last 1", store.url("shop")),
+            &["1 backup deleted, 1 kept"],
+        )?;
+        ensure!(store.s3_keys()?.iter().all(|key| key.contains("a.zks.age")));
+        Ok(())
     }
 }

@@ -5,11 +5,11 @@ use std::io::{self, IsTerminal as _};
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use zke_api::ZkRestore;
-use zke_backups::{Location, Url};
 
 use super::request::Request;
 use super::{Origin, Restore, print_manifest};
 use crate::exit::Exit;
+use crate::operate::backup::warn_of_less_protection;
 use crate::operate::{done, stored};
 use crate::output::{self, Format};
 use crate::reach::Target;
@@ -21,14 +21,17 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
             "--in-place needs the operator: use --path, or see docs/tasks/restore.md#without-the-operator",
         )
     })?;
-    let origin = asked.origin(&managed.cluster).await?;
+    let origin = asked.origin(target.place, &managed.cluster).await?;
     let request = Request::new(managed, spec(asked, &origin)?)?;
-    let owner = owner(target, asked, &origin).await?;
+    let owner = owner(&origin, &asked.compare_protection(target.place, &origin, managed).await?);
     expect_own_destination(
         asked,
         owner.as_deref(),
         &format!("{}/{}", managed.cluster.namespace, managed.name),
     )?;
+    if let Some(destination) = request.spec.pointer("/safetyBackup/destination") {
+        warn_of_less_protection(managed, destination).await;
+    }
     if asked.dry_run {
         return print_manifest(&managed.manifest::<ZkRestore>(&request.name, request.spec), format);
     }
@@ -52,29 +55,27 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
         "name": request.name, "finished": true,
         "ensembleID": status["ensembleID"], "safetyBackup": status["safetyBackup"], "wayBack": way_back,
     });
-    done(format, result, &format!("{} serves the data of {}\n{advice}", managed.name, asked.backup))
+    done(format, result, &format!("{} serves the data of {}\n{advice}", managed.name, asked.backup()))
 }
 
 /// Returns `namespace/name` of the ensemble that was backed up, if it is known.
-async fn owner(target: &Target<'_>, asked: &Restore, origin: &Origin) -> Result<Option<String>> {
-    let join = |namespace: &Value, name: &Value| Some(format!("{}/{}", namespace.as_str()?, name.as_str()?));
-    let record = match origin {
-        Origin::Object(backup) => {
-            return Ok(join(&backup["metadata"]["namespace"], &backup["spec"]["ensembleRef"]["name"]));
+fn owner(origin: &Origin, record: &Value) -> Option<String> {
+    let (namespace, name) = match origin {
+        Origin::Object(backup) if record.is_null() => {
+            (&backup["metadata"]["namespace"], &backup["spec"]["ensembleRef"]["name"])
         }
-        Origin::Bucket(url) => match asked.recorded_spec(target.place, url).await {
-            Err(error) if Exit::of(&error) == Exit::NotFound => return Err(error),
-            // The Job may reach a bucket that this machine cannot read.
-            record => record.ok().flatten().unwrap_or_default(),
-        },
+        _ => (&record["namespace"], &record["name"]),
     };
-    let record: Value = record.parse().unwrap_or_default();
-    Ok(join(&record["namespace"], &record["name"]))
+    Some(format!("{}/{}", namespace.as_str()?, name.as_str()?))
 }
 
 /// Refuses to put the safety backup among the backups of another ensemble, where it would look like the newest of them.
 fn expect_own_destination(asked: &Restore, owner: Option<&str>, ensemble: &str) -> Result<()> {
     match owner {
+        Some(owner) if owner != ensemble && asked.whole.skip_safety_backup => {
+            output::warn(&format!("this is a backup of {owner}, not of {ensemble}"));
+            Ok(())
+        }
         Some(owner) if owner != ensemble && asked.whole.safety_backup_to.is_none() => Err(Exit::Usage
             .because(format!(
                 "nothing was changed, because this is a backup of {owner}, not of {ensemble}. \
@@ -87,10 +88,17 @@ fn expect_own_destination(asked: &Restore, owner: Option<&str>, ensemble: &str) 
 pub fn spec(asked: &Restore, origin: &Origin) -> Result<Value> {
     let mut spec = asked.source(origin)?;
     spec["acceptDataLoss"] = asked.whole.accept_data_loss.into();
+    if asked.whole.skip_safety_backup {
+        spec["skipSafetyBackup"] = true.into();
+        return Ok(spec);
+    }
     let mut destination = match (&asked.whole.safety_backup_to, origin) {
         (Some(to), _) => asked.bucket.destination(&to.parse()?)?,
-        (None, Origin::Bucket(url)) => asked.bucket.destination(&Location::Url(prefix_of(url)))?,
-        (None, Origin::Object(backup)) => backup["spec"]["destination"].clone(),
+        (None, Origin::Archive(archive)) => asked.bucket.destination(&archive.destination())?,
+        (None, Origin::Object(backup)) => match asked.with_other_access(origin) {
+            Some((archive, bucket)) => bucket.destination(&archive.destination.address().parse()?)?,
+            None => backup["spec"]["destination"].clone(),
+        },
     };
     // The safety backup is encrypted if the backup is.
     if let Origin::Object(backup) = origin
@@ -102,22 +110,16 @@ pub fn spec(asked: &Restore, origin: &Origin) -> Result<Value> {
     Ok(spec)
 }
 
-/// Returns the destination of an archive: its URL without the file and the folder of the ensemble's id.
-fn prefix_of(archive: &Url) -> Url {
-    let mut names: Vec<_> = archive.key.split('/').collect();
-    names.pop();
-    names.pop_if(|name| name.len() == 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit()));
-    Url { key: names.join("/"), ..archive.clone() }
-}
-
 fn confirm(Managed { name, cluster, .. }: &Managed, asked: &Restore) -> Result<()> {
     let safety = match asked.whole.accept_data_loss {
+        _ if asked.whole.skip_safety_backup => "The present data is not backed up, and is lost.",
         true => "If the ensemble has no majority, its present data is lost.",
         false => "The present data is backed up first.",
     };
     output::note(&format!(
         "This replaces all data of {}/{name} with {}, and ends all sessions. {safety}",
-        cluster.namespace, asked.backup
+        cluster.namespace,
+        asked.backup()
     ));
     if !io::stdin().is_terminal() {
         return Err(Exit::Usage

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use zke_api::{ExtraMetadata, NAME_LABEL, RESTORED_FROM_ANNOTATION, RecordedSpec, ZkEnsemble, ZkUser};
 
@@ -22,7 +23,7 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Fo
         )));
     }
     expect_no_earlier_restore(&cluster, name).await?;
-    let origin = asked.origin(&cluster).await?;
+    let origin = asked.origin(place, &cluster).await?;
     let bootstrap = json!({"restore": asked.source(&origin)?});
     let sources = sources(place, &cluster, asked, origin).await?;
     let draft = Draft::new(&asked.new, &sources);
@@ -38,7 +39,7 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Fo
     let poll = async || {
         let state = readiness(&cluster.get::<ZkEnsemble>(name).await?)?;
         Ok(state.map_break(|()| {
-            format!("{name} serves the data of {} at the Service {name}-client", asked.backup)
+            format!("{name} serves the data of {} at the Service {name}-client", asked.backup())
         }))
     };
     asked.wait.follow(name, &output::progress("restoring", None), format, poll).await
@@ -50,18 +51,18 @@ async fn sources(
     asked: &Restore,
     origin: Origin,
 ) -> Result<Sources> {
-    let (record, backup) = match origin {
-        Origin::Object(backup) => (backup["status"]["ensembleSpec"].as_str().map(str::to_owned), backup),
-        Origin::Bucket(url) => {
-            let record = asked.recorded_spec(place, &url).await;
-            (record.context("cannot read the spec in the backup")?, Value::Null)
+    let recorded = match asked.record(place, &origin).await.context("cannot read the spec in the backup") {
+        // The copy of a ZkBackup still names its ensemble, which may supply the spec.
+        Err(error) if matches!(origin, Origin::Object(_)) && Exit::of(&error) != Exit::Interrupted => {
+            output::warn(&sentence(&error));
+            Value::Null
         }
+        recorded => recorded?,
     };
     // The type only validates the record. It would drop the fields of a newer operator.
-    let parse =
-        |text: &str| serde_json::from_str::<RecordedSpec>(text).and_then(|_| serde_json::from_str(text));
-    let recorded = record.as_deref().map_or(Ok(Value::Null), parse);
-    let recorded = recorded.context("cannot use the spec in the backup (update zke)")?;
+    Option::<RecordedSpec>::deserialize(&recorded)
+        .context("cannot use the spec in the backup (update zke)")?;
+    let backup = if let Origin::Object(backup) = origin { backup } else { Value::Null };
     let recorded_name = recorded["name"].as_str().filter(|_| recorded["namespace"] == cluster.namespace);
     let original = match backup["spec"]["ensembleRef"]["name"].as_str().or(recorded_name) {
         Some(name) => ensemble(cluster, name).await?,

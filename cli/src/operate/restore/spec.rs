@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::NewEnsemble;
 use super::needs::{IfMissing, Need, SUPER_USER};
 use crate::exit::Exit;
+use crate::operate::protection;
 use crate::reach::cluster::name_of;
 
 /// The fields of a spec that a restored ensemble does not inherit. Annotations of a Service may take over a host name.
@@ -84,6 +85,10 @@ impl<'a> Draft<'a> {
             .filter(|need| !users.iter().any(|user| creates(user, need)))
             .for_each(|need| self.lack(need));
         self.warn_of_clients(users);
+        let (had, name) =
+            ([&self.sources.recorded, &self.sources.original], self.asked.to.as_deref().unwrap_or_default());
+        self.warnings
+            .extend(had.iter().filter_map(|had| protection::of_restore(&had["spec"], &self.spec, name)));
         if self.asked.accept_insecure {
             self.warnings.append(&mut self.losses);
         }

@@ -8,7 +8,7 @@ use zke_api::{RESTORE_LABEL, RestoredSubtree};
 use super::Restore;
 use super::request::{Request, fresh_name};
 use crate::exit::{interruptible, sentence};
-use crate::operate::{data_dir, is_listed_path, stored};
+use crate::operate::{data_dir, differing_paths, is_listed_path, stored};
 use crate::output::{self, Format, PLAIN, counted, paint};
 use crate::reach::Target;
 use crate::reach::cluster::Cluster;
@@ -24,9 +24,11 @@ pub async fn run(target: &Target<'_>, asked: &Restore, path: &str, format: Forma
                 zkd.args(switches.into_iter().flatten())
             })
             .await?;
-        return print(&token, &subtree_of(report)?, format);
+        return print(&token, &subtree_of(report)?, asked, format);
     };
-    let mut spec = asked.source(&asked.origin(&managed.cluster).await?)?;
+    let origin = asked.origin(target.place, &managed.cluster).await?;
+    let mut spec = asked.source(&origin)?;
+    asked.compare_protection(target.place, &origin, managed).await?;
     spec["path"] = path.into();
     spec["overwrite"] = asked.subtree.overwrite.into();
     spec["dryRun"] = asked.dry_run.into();
@@ -37,9 +39,14 @@ pub async fn run(target: &Target<'_>, asked: &Restore, path: &str, format: Forma
     }
     let subtree = interruptible(async {
         let mut subtree = subtree_of(request.finished(&asked.wait).await?)?;
-        if is_list_cut(&subtree) {
-            match logged_paths(&managed.cluster, &request.name).await {
-                Ok(paths) => subtree.paths = paths,
+        if is_list_cut(&subtree) || unnamed_differences(&subtree) > 0 {
+            match job_log(&managed.cluster, &request.name).await {
+                Ok(log) => {
+                    subtree.differing_paths = differing_paths(&log);
+                    if subtree.dry_run {
+                        subtree.paths = log.lines().filter(is_listed_path).map(str::to_owned).collect();
+                    }
+                }
                 Err(error) => output::note(&format!("warning: {}", sentence(&error))),
             }
         }
@@ -49,7 +56,7 @@ pub async fn run(target: &Target<'_>, asked: &Restore, path: &str, format: Forma
     if asked.dry_run {
         request.withdraw().await;
     }
-    print(&request.name, &subtree?, format)
+    print(&request.name, &subtree?, asked, format)
 }
 
 fn subtree_of(mut result: Value) -> Result<RestoredSubtree> {
@@ -60,14 +67,17 @@ fn is_list_cut(subtree: &RestoredSubtree) -> bool {
     subtree.dry_run && (subtree.paths.len() as u64) < subtree.created + subtree.overwritten
 }
 
-async fn logged_paths(cluster: &Cluster, restore: &str) -> Result<Vec<String>> {
-    let pods = cluster.list::<Pod>(&format!("{RESTORE_LABEL}={restore}")).await?;
-    let pod = pods.iter().find(|pod| pod["status"]["phase"] == "Succeeded");
-    let log = cluster.job_log(pod.context("the pod of the Job was deleted, with its log")?).await?;
-    Ok(log.lines().filter(is_listed_path).map(str::to_owned).collect())
+fn unnamed_differences(subtree: &RestoredSubtree) -> u64 {
+    subtree.differing.unwrap_or(0).saturating_sub(subtree.differing_paths.len() as u64)
 }
 
-fn print(name: &str, subtree: &RestoredSubtree, format: Format) -> Result<()> {
+async fn job_log(cluster: &Cluster, restore: &str) -> Result<String> {
+    let pods = cluster.list::<Pod>(&format!("{RESTORE_LABEL}={restore}")).await?;
+    let pod = pods.iter().find(|pod| pod["status"]["phase"] == "Succeeded");
+    cluster.job_log(pod.context("the pod of the Job was deleted, with its log")?).await
+}
+
+fn print(name: &str, subtree: &RestoredSubtree, asked: &Restore, format: Format) -> Result<()> {
     let RestoredSubtree { created, overwritten, skipped, dry_run, paths, .. } = subtree;
     if is_list_cut(subtree) {
         output::note("warning: not all paths are listed: zke diff lists them");
@@ -77,5 +87,33 @@ fn print(name: &str, subtree: &RestoredSubtree, format: Format) -> Result<()> {
         format!("{} created, {overwritten} overwritten, {skipped} skipped{note}", counted(created, "znode"));
     format.print(&json!({"name": name, "finished": true, "subtree": subtree, "message": message}), || {
         paths.iter().filter(|_| *dry_run).chain([&message]).map(|line| paint(PLAIN, line) + "\n").collect()
-    })
+    })?;
+    match subtree.differing {
+        Some(differing @ 1..) => {
+            let mut lines = subtree.differing_paths.clone();
+            lines.extend(
+                Some(unnamed_differences(subtree))
+                    .filter(|more| *more > 0)
+                    .map(|more| format!("and {more} more")),
+            );
+            // After this restore, a schedule makes a newer backup.
+            let same = if asked.latest {
+                format!(", and with {} instead of --latest", asked.backup())
+            } else {
+                String::new()
+            };
+            output::warn(&format!(
+                "the data or the ACL of {} differ from the backup:\n  {}\nTo replace them, repeat the command with --overwrite{same}",
+                counted(differing, "skipped znode"),
+                lines.join("\n  ")
+            ));
+        }
+        None if *skipped > 0 && !asked.subtree.overwrite => {
+            output::warn(
+                "skipped znodes may differ from the backup: --overwrite replaces them, and lists them with --dry-run",
+            );
+        }
+        _ => {}
+    }
+    Ok(())
 }

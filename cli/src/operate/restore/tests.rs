@@ -1,6 +1,7 @@
 //! Tests the decisions of `restore`, from its arguments to the objects that it creates.
 
 use clap::Parser;
+use serde_json::json;
 use zke_api::{RecordedSpec, ZkEnsembleSpec, ZkRestoreSpec};
 
 use super::needs::needs;
@@ -60,6 +61,9 @@ fn an_option_of_another_kind_of_restore_is_refused() {
         "--path /a --safety-backup-to b",
         "--path /a/",
         "--overwrite",
+        "--path /a --skip-safety-backup",
+        "--in-place --skip-safety-backup --safety-backup-to b",
+        "--in-place --of a/zk",
         "--replicas 1",
         "--dry-run --data-dir a",
     ] {
@@ -144,7 +148,7 @@ fn the_safety_backup_is_stored_and_encrypted_like_the_backup() {
         anyhow::Ok(json!(serde_json::from_value::<ZkRestoreSpec>(spec)?))
     };
     let (key, encryption) = (format!("a/b/{:032x}/first.zks.age", 7), json!({"secretRef": {"name": "age"}}));
-    let bucket = Origin::Bucket(format!("az://old/{key}").parse().unwrap());
+    let bucket = Origin::Archive(format!("az://old/{key}").parse().unwrap());
     let made = spec(
         "--account shop --endpoint http://store --service-account job --ca-secret ca --encryption-secret age",
         &bucket,
@@ -168,6 +172,45 @@ fn the_safety_backup_is_stored_and_encrypted_like_the_backup() {
     let object = Origin::Object(json!({"spec": {"destination": claim("old")}}));
     for (arguments, name) in [("", "old"), ("--safety-backup-to other", "other")] {
         assert_eq!(spec(arguments, &object).unwrap()["safetyBackup"]["destination"], claim(name));
+    }
+}
+
+#[test]
+fn a_file_on_a_claim_is_restored_with_a_safety_backup_beside_it_unless_that_is_skipped() {
+    let path = format!("zk/{:032x}/first.zks", 7);
+    let origin = Origin::Archive(format!("pvc://vault/{path}").parse().unwrap());
+    let [usual, skipping] = ["--in-place", "--in-place --skip-safety-backup"]
+        .map(|line| in_place::spec(&parse(line).unwrap(), &origin).unwrap());
+    assert_eq!(
+        usual["safetyBackup"]["destination"],
+        json!({"persistentVolumeClaim": {"claimName": "vault", "subPath": "zk"}})
+    );
+    let file = json!({"claimName": "vault", "path": path});
+    assert_eq!(
+        skipping,
+        json!({"persistentVolumeClaim": file, "acceptDataLoss": false, "skipSafetyBackup": true})
+    );
+}
+
+#[test]
+fn a_zkbackup_is_restored_with_renamed_secrets_and_its_own_address() {
+    let store = |secret: &str| {
+        json!({"bucket": "old", "endpoint": "http://inside", "virtualHosted": true, "kmsKeyID": "k", "proxy": "http://p",
+            "credentialsSecretRef": {"name": secret}})
+    };
+    let origin = Origin::Object(json!({
+        "metadata": {"uid": "copy", "annotations": {"zkensemble.dev/backup-uid": "u", "zkensemble.dev/archive": "e/a.zks"}},
+        "spec": {"ensembleRef": {"name": "zk"}, "destination": {"s3": store("gone")}},
+    }));
+    let spec = |arguments: &str| {
+        in_place::spec(&parse(&format!("--in-place {arguments}")).unwrap(), &origin).unwrap()
+    };
+    let (renamed, mut expected) = (spec("--credentials-secret new --endpoint http://outside"), store("new"));
+    assert_eq!(renamed["safetyBackup"]["destination"]["s3"], expected);
+    expected["path"] = json!("e/a.zks");
+    assert_eq!(renamed["s3"], expected);
+    for arguments in ["", "--safety-backup-to s3://other --credentials-secret other"] {
+        assert_eq!(spec(arguments)["backupRef"]["name"], "first");
     }
 }
 

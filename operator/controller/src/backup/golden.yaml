@@ -52,6 +52,10 @@ spec:
           value: "true"
         - name: ZKD_BACKUP_VOLUME
           value: /backup
+        - name: ZKD_BACKUP_OF
+          value: retail/shop
+        - name: ZKD_BACKUP_PURPOSE
+          value: regular
         image: ghcr.io/zkensemble/zkd:9.8.7
         imagePullPolicy: Always
         name: zkd
@@ -89,6 +93,8 @@ spec:
         runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
+        seLinuxOptions:
+          level: s0:c259,c760
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: shop
@@ -170,6 +176,8 @@ spec:
         runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
+        seLinuxOptions:
+          level: s0:c259,c760
         seccompProfile:
           type: RuntimeDefault
         supplementalGroups:
@@ -244,6 +252,8 @@ spec:
         runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
+        seLinuxOptions:
+          level: s0:c259,c760
         seccompProfile:
           type: RuntimeDefault
         supplementalGroups:

@@ -1,7 +1,7 @@
 //! `zkd verify`: checks whether an archive can be restored, or the files of ZooKeeper can be imported. It writes nothing.
 
-use std::path::PathBuf;
 use std::io::{self, Read as _, Write as _};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;

@@ -10,9 +10,9 @@ use std::path::{Component, Path, PathBuf, absolute};
 use clap::Args;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
+use zke_backups::{Access, Links, Listed, Location};
 use zke_storage::disk::links::{self, SEARCH};
 use zke_storage::disk::owner::{self, Owner};
-use zke_backups::{Access, Links, Listed, Location};
 
 use super::report::{Failure, Outcome, Reason};
 

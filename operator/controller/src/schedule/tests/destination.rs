@@ -23,8 +23,7 @@ fn cluster() -> Value {
     cluster["zkbackups"] = json!({"metadata": {}, "spec": backup["spec"], "items": [backup]});
     let holds = ["Available", "Initialized"]
         .map(|type_| json!({"type": type_, "status": "True", "lastTransitionTime": ago(0)}));
-    cluster["shop"]["status"] =
-        json!({"ensembleID": "a", "conditions": holds, "origin": {"source": "Empty", "time": ago(90)}});
+    cluster["shop"]["status"] = json!({"ensembleID": "a", "conditions": holds, "origin": {"source": "Empty", "message": "", "time": ago(90)}});
     cluster
 }
 
@@ -125,12 +124,12 @@ async fn a_backup_follows_each_restore_and_recovery() {
         "name": "r", "uid": "r", "token": "t", "time": ago(30), "previousEnsembleID": "a", "ensembleID": "b",
         "survivor": "shop-0", "lostEntries": 0, "log": {"term": 1, "index": 1, "zxid": "0x1"},
     }]);
-    assert!(!backs_up(with("origin", json!({"source": "Empty", "time": ago(30)}))).await);
+    assert!(!backs_up(with("origin", json!({"source": "Empty", "message": "", "time": ago(30)}))).await);
     assert!(!backs_up(subtree(json!({"created": 1, "dryRun": true}))).await);
     for mut cluster in [
         with("restores", records.clone()),
         with("recoveries", records),
-        with("origin", json!({"source": "Backup", "time": ago(30)})),
+        with("origin", json!({"source": "Backup", "message": "", "time": ago(30)})),
         subtree(json!({"created": 1})),
     ] {
         assert!(backs_up(cluster.clone()).await, "{}", cluster["shop"]);

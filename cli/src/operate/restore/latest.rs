@@ -1,0 +1,97 @@
+//! `restore --latest`: replaces a destination by its newest backup, with the rules of `bootstrap.restore.latest`.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use jiff::Timestamp;
+use zke_backups::Listed;
+
+use super::Restore;
+use crate::exit::Exit;
+use crate::operate::backup::usual_destination;
+use crate::output;
+use crate::reach::ConnectOptions;
+use crate::reach::archive::is_object_name;
+use crate::reach::cluster::Cluster;
+use crate::reach::destination::Destination;
+
+/// Makes `asked` name one archive, with its checksum and the settings of its destination.
+pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {
+    let (destination, own) = find(place, asked).await?;
+    let mut listing = destination.list(place, &asked.claim).await?;
+    let good = listing.iter().filter(|backup| backup.flaw.is_none() && !backup.is_nested());
+    let owners = Vec::from_iter(BTreeSet::from_iter(good.filter_map(Listed::owner).map(str::to_owned)));
+    let ensemble = match (asked.of.clone(), own, &owners[..]) {
+        (Some(named), ..) => named,
+        (_, None, [only]) => only.clone(),
+        // A new ensemble replaces no data, and often has another name than the original in its namespace.
+        (_, Some(own), [only])
+            if asked.new.to.is_some() && own.split('/').next() == only.split('/').next() =>
+        {
+            only.clone()
+        }
+        (_, Some(own), _) => own,
+        (_, None, []) => "any ensemble".to_owned(),
+        (_, None, _) => {
+            return Err(Exit::Usage.because(format!("{} {}", destination.address, choice(&owners))));
+        }
+    };
+    if listing.iter().any(|backup| backup.ensemble_id.as_ref() == Some(&ensemble)) {
+        // Backups without the operator have only an id.
+        listing.iter_mut().for_each(|backup| backup.ensemble.clone_from(&backup.ensemble_id));
+    }
+    let Some(latest) = zke_backups::latest(&listing, &ensemble)? else {
+        let others = if owners.is_empty() { String::new() } else { format!(". It {}", choice(&owners)) };
+        return Err(
+            Exit::NotFound.because(format!("{} has no backup of {ensemble}{others}", destination.address))
+        );
+    };
+    let archive = destination.address.join(&latest.path).to_string();
+    let age_ms = Timestamp::now().as_millisecond().saturating_sub(latest.created_ms).max(0).unsigned_abs();
+    let znodes = latest.artifact.as_ref().and_then(|artifact| artifact.znodes);
+    let znodes = znodes.map(|znodes| format!(", with {znodes} znodes")).unwrap_or_default();
+    output::note(&format!(
+        "the latest backup of {ensemble} is {archive}: {} old{znodes}",
+        output::age(age_ms)
+    ));
+    (asked.backup, asked.sha256, asked.bucket) =
+        (Some(archive), latest.sha256().map(str::to_owned), destination.bucket);
+    Ok(())
+}
+
+fn choice(owners: &[String]) -> String {
+    format!("has backups of {}: choose one with --of", owners.join(", "))
+}
+
+/// Returns the destination and, in Kubernetes, `namespace/name` of the ensemble whose backups are meant.
+async fn find(place: &ConnectOptions, asked: &Restore) -> Result<(Destination, Option<String>)> {
+    let unknown = || {
+        Exit::Usage
+            .because("no destination is known: name the URL, the claim or the directory with the backups")
+    };
+    if !place.is_kubernetes() {
+        return Ok((Destination::named(asked.backup.as_ref().ok_or_else(unknown)?, &asked.bucket)?, None));
+    }
+    let cluster = Cluster::connect(place).await?;
+    let own = |name: &str| Some(format!("{}/{name}", cluster.namespace));
+    // A plain name is a claim, as for a backup.
+    let address = asked
+        .backup
+        .as_ref()
+        .map(|text| if is_object_name(text) { format!("pvc://{text}") } else { text.clone() });
+    if let Some((address, name)) = address.as_ref().zip(asked.new.to.as_ref()) {
+        return Ok((Destination::named(address, &asked.bucket)?, own(name)));
+    }
+    let original = asked.new.to.as_ref().and(asked.of.as_ref()).and_then(|of| Some(of.split_once('/')?.1));
+    let managed = match cluster.find(place.ensemble.as_deref().or(original)).await {
+        Err(error) if asked.new.to.is_some() && matches!(Exit::of(&error), Exit::NotFound | Exit::Usage) => {
+            return Err(unknown());
+        }
+        found => found?,
+    };
+    let destination = match address {
+        Some(address) => Destination::named(&address, &asked.bucket)?,
+        None => Destination::stored(usual_destination(&managed).await?.ok_or_else(unknown)?, &asked.bucket)?,
+    };
+    Ok((destination, own(&managed.name)))
+}

@@ -1,0 +1,167 @@
+//! Runs one command of `zkd` on a claim with archives, in a temporary pod. It needs no operator and no ensemble.
+
+mod pod;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::DynamicObject;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+use zke_api::{NAME_LABEL, ZkBackup, ZkEnsemble};
+
+use self::pod::{Models, Task};
+use super::ConnectOptions;
+use super::cluster::{Cluster, Kind, name_of};
+use crate::exit::{Exit, interruptible, sentence};
+use crate::output;
+
+/// Time limit for the start of the pod. It is enough to wait for a backup, attach a volume and pull an image.
+const START_LIMIT: Duration = Duration::from_secs(300);
+const POLL: Duration = Duration::from_millis(500);
+
+/// A file or folder on a claim.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OnClaim {
+    pub claim: String,
+    /// The path from the root of the volume, without `/` at either end.
+    pub path: String,
+}
+
+#[derive(Args, Default)]
+#[command(next_help_heading = "The pod that reads a claim")]
+pub struct ClaimOptions {
+    /// Its image of zkd [default: that of the ensemble or of a ZkBackup, or else the public one]
+    #[arg(long, value_name = "IMAGE")]
+    reader_image: Option<String>,
+    /// The user that wrote the files [default: that of a ZkBackup or of the ensemble, or else 10001]
+    #[arg(long, value_name = "UID")]
+    reader_user: Option<u32>,
+}
+
+impl ClaimOptions {
+    /// Runs `command` with the path of `target` as its last argument, and returns its output. `key` names the Secret with
+    /// the age key.
+    pub async fn read(
+        &self,
+        place: &ConnectOptions,
+        target: &OnClaim,
+        command: &[&str],
+        key: Option<&str>,
+    ) -> Result<String> {
+        self.run(place, Task { target, command, key, writes: false }).await
+    }
+
+    /// Like [`ClaimOptions::read`], for a command that changes files.
+    pub async fn write(&self, place: &ConnectOptions, target: &OnClaim, command: &[&str]) -> Result<String> {
+        self.run(place, Task { target, command, key: None, writes: true }).await
+    }
+
+    async fn run(&self, place: &ConnectOptions, task: Task<'_>) -> Result<String> {
+        if !place.is_kubernetes() {
+            return Err(Exit::Usage.because(
+                "a claim needs Kubernetes, but --hosts, ZKE_HOSTS or --data-dir names servers outside it",
+            ));
+        }
+        let (cluster, claim) = (Cluster::connect(place).await?, &task.target.claim);
+        // The pod would wait for a missing Secret.
+        if let Some(secret) = task.key
+            && let Err(error) = cluster.expect_exists("", "Secret", secret).await
+            && Exit::of(&error) == Exit::NotFound
+        {
+            return Err(error);
+        }
+        let name = format!("zke-reader-{:08x}", rand::random::<u32>());
+        let pod = models(&cluster, place, claim).await?.pod(&name, self, &task)?;
+        let log = interruptible(follow(&cluster, &name, &pod)).await;
+        if let Err(error) = cluster.delete::<Pod>(&name).await
+            && !matches!(Exit::of(&error), Exit::NotFound | Exit::Denied if log.is_err())
+        {
+            output::warn(&sentence(&error));
+        }
+        log.with_context(|| format!("cannot use claim {claim}"))
+    }
+}
+
+async fn models(cluster: &Cluster, place: &ConnectOptions, name: &str) -> Result<Models> {
+    let claim = cluster.get::<PersistentVolumeClaim>(name).await?;
+    // With SELinux, a second pod would lock the member out of its volume.
+    if claim["metadata"]["labels"][NAME_LABEL]
+        .as_str()
+        .is_some_and(|ensemble| name.starts_with(&format!("data-{ensemble}-")))
+    {
+        return Err(
+            Exit::Usage.because(format!("{name} is the claim of a member: name the claim with the backups"))
+        );
+    }
+    let has_written = |backup: &Value| {
+        backup["spec"]["destination"]["persistentVolumeClaim"]["claimName"] == name
+            && backup["status"]["phase"] == "Succeeded"
+    };
+    let backups = visible::<ZkBackup>(cluster).await?.into_iter().filter(has_written);
+    let backup = backups.max_by_key(|backup| backup["status"]["startTime"].to_string()).unwrap_or_default();
+    let preferred = place.ensemble.as_deref().or(backup["spec"]["ensembleRef"]["name"].as_str());
+    let ensembles = visible::<ZkEnsemble>(cluster).await?.into_iter();
+    let ensemble = ensembles.min_by_key(|ensemble| Some(name_of(ensemble)) != preferred).unwrap_or_default();
+    let set =
+        visible::<StatefulSet>(cluster).await?.into_iter().find(|set| name_of(set) == name_of(&ensemble));
+    let member = set.unwrap_or_default()["spec"]["template"]["spec"].clone();
+    Ok(Models { claim, backup, ensemble, member })
+}
+
+/// Lists the objects of a kind, unless the cluster lacks that kind or the user may not see it.
+async fn visible<K: Kind>(cluster: &Cluster) -> Result<Vec<Value>> {
+    match cluster.list::<K>("").await {
+        Err(error) if matches!(Exit::of(&error), Exit::Denied | Exit::NotFound) => Ok(Vec::new()),
+        all => all,
+    }
+}
+
+/// Creates the pod, and returns its log after it has succeeded.
+async fn follow(cluster: &Cluster, name: &str, pod: &DynamicObject) -> Result<String> {
+    let (begun, _bar) = (Instant::now(), output::progress("reading the claim", None));
+    while let Err(error) = cluster.create::<Pod>(pod).await {
+        // A Job may hold the last room in a quota.
+        if !sentence(&error).contains("exceeded quota") || begun.elapsed() > START_LIMIT {
+            return Err(error);
+        }
+        output::warn("the pod that reads the claim waits for room in the quota");
+        sleep(POLL).await;
+    }
+    loop {
+        let pod = cluster.get::<Pod>(name).await?;
+        let (status, state) = (&pod["status"], &pod["status"]["containerStatuses"][0]["state"]);
+        let causes = [&state["terminated"], &state["waiting"], status, &status["conditions"][0]];
+        let cause =
+            causes.iter().find_map(|it| it["message"].as_str().or(it["reason"].as_str())).unwrap_or_default();
+        match (status["phase"].as_str(), state["waiting"]["reason"].as_str()) {
+            (Some("Succeeded"), _) => return cluster.job_log(&pod).await,
+            (Some("Failed"), _) => return Err(failure(cause)),
+            (_, Some("ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName")) => {
+                return Err(Exit::Failed.because(format!("{cause}: name another image with --reader-image")));
+            }
+            (Some("Pending"), _) if begun.elapsed() > START_LIMIT => {
+                return Err(Exit::TimedOut
+                    .because(format!("pod {name} did not start within {START_LIMIT:?}: {cause}")));
+            }
+            _ => sleep(POLL).await,
+        }
+    }
+}
+
+/// Explains the termination message of the pod.
+fn failure(message: &str) -> anyhow::Error {
+    let report: Value = message.parse().unwrap_or_default();
+    let message = report["message"].as_str().unwrap_or(message).trim();
+    let advice = if message.contains("Permission denied") {
+        "; name the user that wrote the files with --reader-user"
+    } else if message.contains("Usage:") {
+        "\nName an image of version 0.3.0 or later with --reader-image"
+    } else {
+        ""
+    };
+    Exit::of_reason(report["reason"].as_str().unwrap_or_default()).because(format!("{message}{advice}"))
+}

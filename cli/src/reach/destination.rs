@@ -1,0 +1,184 @@
+//! The place with backups that a command names: a bucket, a directory, a claim, or the destination of a schedule.
+
+use std::fmt;
+use std::str::FromStr;
+
+use anyhow::{Context as _, Error, Result, ensure};
+use clap::Args;
+use serde_json::Value;
+use zke_api::{StoredArchive, ZkBackupSchedule};
+use zke_backups::{Listed, Location, Url, is_archive, is_ensemble_folder};
+
+use super::ConnectOptions;
+use super::archive::blocking;
+use super::bucket::BucketOptions;
+use super::claim::{ClaimOptions, OnClaim};
+use super::cluster::Cluster;
+use crate::exit::Exit;
+
+/// An archive, or a folder of archives.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Address {
+    /// `pvc://CLAIM/PATH`, which only a pod can open.
+    Claim(OnClaim),
+    Direct(Location),
+}
+
+#[derive(Args)]
+pub struct DestinationOptions {
+    /// s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, pvc://CLAIM/FOLDER or a directory
+    #[arg(value_name = "URL|DIR")]
+    location: Option<String>,
+    /// Use the destination of this ZkBackupSchedule, with its Secrets
+    #[arg(long, value_name = "NAME", conflicts_with = "location")]
+    schedule: Option<String>,
+    #[command(flatten)]
+    pub bucket: BucketOptions,
+    #[command(flatten)]
+    pub claim: ClaimOptions,
+}
+
+/// A folder of archives, with the options for it.
+pub struct Destination {
+    pub address: Address,
+    pub bucket: BucketOptions,
+}
+
+impl DestinationOptions {
+    /// Returns the destination, if one is named.
+    pub async fn find(&self, place: &ConnectOptions) -> Result<Option<Destination>> {
+        if let Some(name) = &self.schedule {
+            let mut schedule = Cluster::connect(place).await?.get::<ZkBackupSchedule>(name).await?;
+            return Destination::stored(schedule["spec"]["template"]["destination"].take(), &self.bucket)
+                .map(Some);
+        }
+        self.location.as_ref().map(|text| Destination::named(text, &self.bucket)).transpose()
+    }
+}
+
+impl Destination {
+    pub fn named(address: &str, bucket: &BucketOptions) -> Result<Self> {
+        Ok(Self { address: address.parse()?, bucket: bucket.clone() })
+    }
+
+    /// Reads the field `destination` of an object. The options replace its settings.
+    pub fn stored(field: Value, bucket: &BucketOptions) -> Result<Self> {
+        let stored: zke_api::Destination =
+            serde_json::from_value(field).context("cannot read the destination: update zke")?;
+        Self::named(&stored.address(), &bucket.or_stored(&stored))
+    }
+
+    /// Returns all backups, the oldest first.
+    pub async fn list(&self, place: &ConnectOptions, claim: &ClaimOptions) -> Result<Vec<Listed>> {
+        match self.address.clone() {
+            Address::Claim(folder) if is_archive(&folder.path) => {
+                Err(Exit::Usage.because(format!("{} is an archive: name its folder", self.address)))
+            }
+            Address::Claim(folder) => {
+                parse_listing(&claim.read(place, &folder, &["zkd", "list"], None).await?)
+            }
+            Address::Direct(Location::File(path))
+                if place.is_kubernetes() && !path.try_exists().unwrap_or(true) =>
+            {
+                Err(Exit::NotFound.because(format!(
+                    "there is no directory {}: for a claim, write pvc://CLAIM",
+                    path.display()
+                )))
+            }
+            Address::Direct(location) => {
+                let access = self.bucket.without_encryption_secret().access(place, &location, None).await?;
+                blocking(move || Ok(zke_backups::list(&location, &access)?)).await
+            }
+        }
+    }
+}
+
+fn parse_listing(log: &str) -> Result<Vec<Listed>> {
+    let parse = |(number, line): (u64, &str)| {
+        let entry: Value = line.parse()?;
+        ensure!(
+            entry["number"] == number,
+            "the node has dropped its beginning: name a folder with fewer backups"
+        );
+        Ok(serde_json::from_value(entry)?)
+    };
+    let lines = log.lines().filter(|line| line.starts_with('{'));
+    (1..).zip(lines).map(parse).collect::<Result<_>>().context("cannot read the list in the log of the pod")
+}
+
+impl Address {
+    pub fn of(archive: &StoredArchive) -> Result<Self> {
+        Ok(archive.destination.address().parse::<Self>()?.join(&archive.path))
+    }
+
+    pub fn join(&self, path: &str) -> Self {
+        match self {
+            Self::Direct(location) => Self::Direct(location.join(path)),
+            Self::Claim(folder) => {
+                let path = format!("{}/{path}", folder.path).trim_matches('/').to_owned();
+                Self::Claim(OnClaim { path, ..folder.clone() })
+            }
+        }
+    }
+
+    pub fn url(&self) -> Option<&Url> {
+        if let Self::Direct(Location::Url(url)) = self { Some(url) } else { None }
+    }
+
+    /// Returns the destination of an archive: its address without the file and the folder of the ensemble's id.
+    pub fn destination(&self) -> Self {
+        let above = |path: &str| {
+            let mut names: Vec<_> = path.split('/').collect();
+            names.pop();
+            names.pop_if(|name| is_ensemble_folder(name));
+            names.join("/")
+        };
+        match self {
+            Self::Claim(file) => Self::Claim(OnClaim { path: above(&file.path), ..file.clone() }),
+            Self::Direct(Location::Url(url)) => {
+                Self::Direct(Location::Url(Url { key: above(&url.key), ..url.clone() }))
+            }
+            Self::Direct(file) => Self::Direct(Location::File(above(&file.to_string()).into())),
+        }
+    }
+}
+
+impl FromStr for Address {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let Some(rest) = text.strip_prefix("pvc://") else { return Ok(Self::Direct(text.parse()?)) };
+        let rest = rest.trim_end_matches('/');
+        if rest.split('/').any(|name| ["", ".", ".."].contains(&name)) {
+            return Err(Exit::Usage
+                .because("the URL is invalid: use pvc://CLAIM/PATH, without the names '.' and '..'"));
+        }
+        let (claim, path) = rest.split_once('/').unwrap_or((rest, ""));
+        Ok(Self::Claim(OnClaim { claim: claim.to_owned(), path: path.to_owned() }))
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Claim(OnClaim { claim, path }) => {
+                out.write_str(format!("pvc://{claim}/{path}").trim_end_matches('/'))
+            }
+            Self::Direct(location) => location.fmt(out),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_without_its_beginning_is_not_a_listing() {
+        let line = |number| {
+            format!(r#"{{"number":{number},"path":"a.zks","createdMs":1,"sizeBytes":1,"purpose":"Regular"}}"#)
+        };
+        assert_eq!(parse_listing(&[line(1), "Succeeded".to_owned(), line(2)].join("\n")).unwrap().len(), 2);
+        assert!(parse_listing(&line(2)).is_err());
+    }
+}
