@@ -24,7 +24,7 @@ fn the_latest_backup_is_reported_only_without_a_doubt() {
     assert_eq!(latest(volume).report["latest"], json!({"found": false}));
 
     // The manifests of 0.2.0 have no purpose.
-    let safety = file(&back_up("back-safety-0a1b2c3d", "shop")).with_extension("json");
+    let safety = file(&back_up("back-safety-0a1b2c3d-4e5f6a7b", "shop")).with_extension("json");
     let mut manifest: Value = serde_json::from_slice(&fs::read(&safety).unwrap()).unwrap();
     manifest.as_object_mut().unwrap().remove("purpose");
     fs::write(safety, manifest.to_string()).unwrap();
