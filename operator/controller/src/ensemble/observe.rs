@@ -138,7 +138,7 @@ impl Observation {
         let seed = seed.and_then(|seed| seed.parse().ok());
         let target = pods.get(&0).map(|pod| restore::target(pod, claims.get(&0)));
         let (restoration, warnings, (members, answers)) = tokio::join!(
-            Restoration::read(client, ensemble, seed, target),
+            Box::pin(Restoration::read(client, ensemble, seed, target)),
             Warnings::read(client, namespace, stateful_set.as_ref(), &pods, &claims),
             ask_members(ensemble, identity, &pods, silences),
         );

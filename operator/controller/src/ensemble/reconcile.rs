@@ -110,7 +110,8 @@ impl Reconciler for Ensembles {
         let reconciled = async {
             run.resolve_pods().await?;
             let held = upgrade_backup::hold(&context.client, &mut run.ensemble, Timestamp::now()).await?;
-            run.once(finalizer, held).await
+            // Without optimisation, each caller has several copies of an unboxed future on its stack.
+            Box::pin(run.once(finalizer, held)).await
         };
         // A panic that is caught here appears in the status, and is retried with a back-off.
         match catch_panic(reconciled).await {

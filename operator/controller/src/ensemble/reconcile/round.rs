@@ -72,7 +72,7 @@ impl Run<'_> {
         let mut outcomes = Outcomes::new(if self.ensemble.has_begun() { Stage::Begun } else { Stage::New });
         outcomes.note(Part::Finalizer, finalizer)?;
         outcomes.note(Part::PodTemplate, held.map_or(Ok(()), Err))?;
-        let mut round = self.plan(outcomes).await?;
+        let mut round = Box::pin(self.plan(outcomes)).await?;
         let certificates = self.prepare(&mut round).await?;
         self.conclude(round, certificates).await
     }
@@ -206,7 +206,8 @@ impl Run<'_> {
         let (client, ensemble) = (&self.context.client, &self.ensemble);
         let Ensembles { memory, backups, .. } = self.ensembles;
         let mut silences = memory.of(&ensemble.uid, |known| std::mem::take(&mut known.silences));
-        let observation = Observation::take(client, ensemble, &keys.identity, backups, &mut silences).await;
+        let observation =
+            Box::pin(Observation::take(client, ensemble, &keys.identity, backups, &mut silences)).await;
         let just_silent = silences.iter().filter(|(_, silence)| silence.is_new());
         let just_silent = just_silent.map(|(ordinal, _)| *ordinal).collect();
         memory.of(&ensemble.uid, |known| known.silences = silences);
