@@ -16,7 +16,7 @@ use zke_kit::wait::wait_for;
 use crate::api_proxy::ApiProxy;
 use crate::cluster::Cluster;
 use crate::kubectl::Kubectl;
-use crate::rules::Rules;
+use crate::rules::{self, Rules};
 use crate::{clients, document, upstream};
 
 /// Time limit for a client pod. It starts within seconds, and its checks take less than a minute.
@@ -124,6 +124,13 @@ impl Scenario {
         let upgrade = "helm upgrade zke-operator charts/zke-operator --namespace zke-system --reuse-values";
         let values: Vec<_> = values.iter().map(|value| format!("--set-json '{value}'")).collect();
         document::typed(self, &format!("{upgrade} {} --wait --timeout 2m", values.join(" "))).map(drop)
+    }
+
+    /// Like [`Self::upgrade_operator`], and limits the operator to this namespace. Its Role there needs the label.
+    pub fn limit_operator(&self, values: &[&str]) -> Result<()> {
+        let watched = format!("watchNamespaces=[{:?}]", self.namespace);
+        let label = format!("commonLabels.{}={:?}", rules::LABEL.0, rules::LABEL.1);
+        self.upgrade_operator(&[&[&*watched, &*label], values].concat())
     }
 
     /// A client script on this machine.

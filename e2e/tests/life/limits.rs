@@ -15,7 +15,7 @@ use crate::life::replace::expect_replacement;
 fn the_operator_respects_watch_namespaces_and_max_concurrent_updates() -> Result<()> {
     let (scenario, elsewhere) =
         (Scenario::under("watched", Rules::for_ensembles(&[3, 1, 1]))?, Scenario::open("not-watched")?);
-    scenario.upgrade_operator(&["watchNamespaces=[\"watched\"]", "maxConcurrentUpdates=1"])?;
+    scenario.limit_operator(&["maxConcurrentUpdates=1"])?;
     let ignored = Ensemble::existing(&elsewhere, NAME);
     let limited = || {
         elsewhere.apply(&manifest(NAME, 1))?;

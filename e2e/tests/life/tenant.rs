@@ -21,7 +21,7 @@ fn a_tenant_tests_its_chart_and_deletes_its_namespace() -> Result<()> {
     scenario.cluster.tag(public, &format!("{REPOSITORY}:{TAG}"))?;
     let repository = format!("serverRepository=\"{REPOSITORY}\"");
     let outcome = scenario
-        .upgrade_operator(&[r#"watchNamespaces=["tenant"]"#, r#"imagePullSecrets=["login"]"#, &repository])
+        .limit_operator(&[r#"imagePullSecrets=["login"]"#, &repository])
         .and_then(|()| test_chart(&scenario))
         .and_then(|()| delete_namespace(&scenario));
     scenario.upgrade_operator(&["watchNamespaces=[]", "imagePullSecrets=[]", r#"serverRepository="""#])?;
