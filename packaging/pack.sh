@@ -23,7 +23,7 @@ case $format in
 tar)
     mv "$root"/usr/* "$root"
     rmdir "$root/usr"
-    sed -i 's|=/usr/bin/|=/usr/local/bin/|' "$root"/lib/systemd/system/*.service
+    sed -i 's|/usr/bin/zk|/usr/local/bin/zk|' "$root"/lib/systemd/system/*.service
     install -t "$root" "$here/install.sh" "$here/after-install.sh"
     tar --create --gzip --sort=name --mtime=@0 --owner=0 --group=0 --directory "$work" \
         --file "$output/zkensemble-$version-linux-$architecture.tar.gz" "zkensemble-$version"
