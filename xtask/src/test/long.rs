@@ -113,7 +113,7 @@ pub const STAGES: [Long; 34] = [
     long(Disks, 2, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install
         server/consensus/src/history server/consensus/src/snapshots/continuity server/zkd/tests/archive/lost_writes
         server/zkd/src/commands/directories server/zkd/src/commands/check server/zkd/tests/archive/sudo"),
-    long(Hosts, 8, "server/ client/ cli/src/ testing/torture/ docs/tasks/", "packaging/ cli/tests/hosts
+    long(Hosts, 8, "server/ client/ cli/src/ testing/torture/src/network docs/tasks/", "packaging/ cli/tests/hosts
         server/zkd/src/process/readiness server/zkd/src/commands/directories server/zkd/src/commands/recover
         docs/tasks/systemd docs/tasks/replace-disk-zoo-cfg docs/tasks/recover docs/tasks/migrate.md"),
     long(Release, 1, "charts/ CHANGELOG", "xtask/src/release xtask/src/image xtask/tests/release xtask/tests/registry
