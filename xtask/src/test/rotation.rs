@@ -119,8 +119,9 @@ mod tests {
 
     #[test]
     fn without_records_every_stage_has_its_turn_in_one_round_of_commits() {
+        let minutes = STAGES.iter().map(|long| long.minutes).max().unwrap();
         let runs = (100..100 + STAGES.len())
-            .map(|commits| chosen(&change(&["Cargo.lock"], 30), &history::empty(), commits));
+            .map(|commits| chosen(&change(&["Cargo.lock"], minutes), &history::empty(), commits));
         assert_eq!(runs.flatten().collect::<BTreeSet<_>>().len(), STAGES.len());
     }
 
