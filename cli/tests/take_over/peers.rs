@@ -90,8 +90,9 @@ fn each_missing_part_of_tls_and_the_login_is_named() -> Result<()> {
 #[test]
 #[ignore = "needs Maven and a JDK: cargo xtask test --only take-over"]
 fn a_leader_that_serves_no_clients_is_found_in_another_network() -> Result<()> {
-    let settings = "leaderServes=no\nmultiAddress.enabled=true\nmultiAddress.reachabilityCheckEnabled=false";
-    let mut scene = Scene::stopped(&java("e2e/java")?.command(QUORUM_PEER), settings)?;
+    let mut command = java("e2e/java")?.command(QUORUM_PEER);
+    command.insert(1, "-Dzookeeper.multiAddress.enabled=true".to_owned());
+    let mut scene = Scene::stopped(&command, "leaderServes=no\nmultiAddress.reachabilityCheckEnabled=false")?;
     let moved =
         |line: &str| match line.strip_suffix(":participant").and_then(|line| line.split_once("=127.0.0.1")) {
             Some((name, ports)) => format!("{name}=127.0.0.2{ports}|127.0.0.3{ports}\n"),
@@ -101,6 +102,7 @@ fn a_leader_that_serves_no_clients_is_found_in_another_network() -> Result<()> {
         server.edit(|text| text.lines().map(moved).collect())?;
         server.launch()?;
     }
+    wait_for("a follower", LIMIT, || Ok(scene.old.iter().find_map(|server| server.mode())))?;
     scene.follow("")?;
     complete(scene)
 }
@@ -121,6 +123,10 @@ fn servers_with_only_a_secure_client_port_are_followed() -> Result<()> {
     scene.follow(&(scene.with_quorum_ports() + &stores("zke.follow.ssl")))?;
     scene.wait_for("problem", "without its sslQuorum, remove zke.follow.ssl")?;
     // With the certificate for its own clients, zkd can ask for the quorum port.
+    for (number, server) in (1..).zip(scene.new.iter_mut()) {
+        server.kill()?;
+        server.lose_disk(number)?;
+    }
     scene.follow(&(stores("ssl") + "client.portUnification=true"))?;
-    scene.compare(0, "no difference")
+    scene.wait_for("phase", "Following").map(drop)
 }

@@ -46,7 +46,8 @@ fn a_dead_machine_is_refused_until_the_user_declares_it() -> Result<()> {
 #[ignore = "needs Maven and a JDK: cargo xtask test --only take-over"]
 fn a_large_multi_is_remembered_until_all_members_accept_it() -> Result<()> {
     let mut command = java("e2e/java")?.command(QUORUM_PEER);
-    command.insert(1, "-Djute.maxbuffer=20000000".to_owned());
+    command.retain(|flag| !flag.starts_with("-Xmx"));
+    command.splice(1..1, ["-Xmx512m", "-Djute.maxbuffer=20000000"].map(str::to_owned));
     let mut scene = Scene::of(&command, "")?;
     scene.follow("")?;
     scene.wait_for("phase", "Following")?;

@@ -22,8 +22,8 @@ pub(super) struct SecondCopy {
 }
 
 impl SecondCopy {
-    pub fn take(old: &OldServers<'_>) -> Result<SecondCopy> {
-        let (mut connection, Start::Copy(mut zxid)) = old.join(None)? else {
+    pub fn take(old: &OldServers<'_>, configuration: &str) -> Result<SecondCopy> {
+        let (mut connection, Start::Copy(mut zxid)) = old.join(None, configuration)? else {
             bail!("ZooKeeper's leader has sent no second copy")
         };
         let mut tree = DataTree::default();

@@ -51,9 +51,9 @@ impl<'a> OldServers<'a> {
         })
     }
 
-    /// Joins the leader. See [`Observer::join`].
-    pub fn join(&self, last: Option<Zxid>) -> Result<(Connection, Start)> {
-        let (addresses, states) = self.leader_addresses()?;
+    /// Joins the leader. See [`Observer::join`]. `known` is the configuration that an earlier leader has sent, if any.
+    pub fn join(&self, last: Option<Zxid>, known: &str) -> Result<(Connection, Start)> {
+        let (addresses, states) = self.leader_addresses(known)?;
         let (mut closed, mut refusal) = (Vec::new(), None);
         for leader in addresses {
             match self.open(&leader, SILENCE_LIMIT) {
@@ -81,7 +81,7 @@ impl<'a> OldServers<'a> {
     }
 
     /// Returns the addresses at which the leader may accept other servers, and a text with the state of each server.
-    fn leader_addresses(&self) -> Result<(Vec<Address>, String)> {
+    fn leader_addresses(&self, known: &str) -> Result<(Vec<Address>, String)> {
         let answers = self.probes.each(|server| self.probes.ask(server, "srvr"));
         let (mut modes, mut states) = (Vec::new(), Vec::new());
         for (server, answer) in self.probes.servers.iter().zip(&answers) {
@@ -124,7 +124,8 @@ impl<'a> OldServers<'a> {
             "cannot find ZooKeeper's leader ({states}): check that all its servers are listed with their clientPort or \
              secureClientPort, and that their clientPortAddress is reachable"
         );
-        Ok((quorum_addresses(&candidates, &conf.unwrap_or_default()), states))
+        let conf = conf.as_deref().filter(|conf| conf.contains("quorumPort=")).unwrap_or(known);
+        Ok((quorum_addresses(&candidates, conf), states))
     }
 
     fn log_in(&self, mut stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, PeerError> {
@@ -178,20 +179,17 @@ impl<'a> OldServers<'a> {
     }
 }
 
-/// Returns the quorum addresses that these servers may have, the likeliest first. `conf` is the answer of any server.
+/// Returns the quorum addresses that these servers may have, the likeliest first. `conf` has the `server.N` lines.
 fn quorum_addresses(servers: &[&OldServer], conf: &str) -> Vec<Address> {
     // With multiAddress.enabled, a server has several addresses.
     let lines = conf.lines().filter_map(|line| line.split(';').next()?.split_once('='));
     let parsed =
         lines.flat_map(|(name, all)| all.split('|').filter_map(move |one| Server::parse(name, one).ok()));
-    let reported: Vec<_> = parsed
-        .map(|server| server.peer)
-        .filter(|peer| !peer.host.is_unspecified())
-        .take(REPORTED_MAX)
-        .collect();
-    let usual_port = value(conf, "quorumPort=")
-        .and_then(|ports| ports.split('|').next()?.parse().ok())
-        .unwrap_or(QUORUM_PORT);
+    let mut reported: Vec<_> = parsed.map(|server| server.peer).take(REPORTED_MAX).collect();
+    let usual_port = value(conf, "quorumPort=").and_then(|ports| ports.split('|').next()?.parse().ok());
+    // The default is the last choice, because another ensemble on these machines may have that port.
+    let usual_port = usual_port.or(reported.first().map(|peer| peer.port)).unwrap_or(QUORUM_PORT);
+    reported.retain(|peer| !peer.host.is_unspecified());
     let listed = servers.iter().map(|server| Address {
         host: server.clients.host.clone(),
         port: server.quorum_port.unwrap_or(usual_port),
@@ -231,9 +229,12 @@ mod tests {
     #[test]
     fn the_leader_is_also_sought_in_the_other_networks_of_its_ensemble() {
         let conf = "quorumPort=7|8\nserver.1=b:7:9|[::1]:8:9:participant;0.0.0.0:2181\nserver.2=0.0.0.0:7:9:participant\n";
-        for (quorum_port, conf, expected) in
-            [(None, "", "a:2888"), (None, conf, "a:7 b:7 [::1]:8"), (Some(8), conf, "a:8 [::1]:8")]
-        {
+        for (quorum_port, conf, expected) in [
+            (None, "", "a:2888"),
+            (None, "server.1=0.0.0.0:7:9", "a:7"),
+            (None, conf, "a:7 b:7 [::1]:8"),
+            (Some(8), conf, "a:8 [::1]:8"),
+        ] {
             let server = OldServer { clients: Address::parse("a:2181").unwrap(), quorum_port };
             assert_eq!(
                 Vec::from_iter(quorum_addresses(&[&server], conf).iter().map(Address::to_string)).join(" "),

@@ -75,7 +75,7 @@ impl<'a> Relay<'a> {
         if last.is_none() {
             self.discard()?;
         }
-        let (connection, start) = old.join(last)?;
+        let (connection, start) = old.join(last, &follow.configuration)?;
         match (start, last) {
             (Start::Continues, Some(_)) => {}
             (Start::Copy(zxid), None) => {
@@ -214,7 +214,7 @@ impl<'a> Relay<'a> {
 
     /// Takes a second copy, advances the tree to exactly its zxid, and compares both.
     fn compare(&mut self, old: &OldServers<'_>, inbox: &Inbox) -> Result<()> {
-        let second = SecondCopy::take(old)?;
+        let second = SecondCopy::take(old, &self.follow()?.configuration)?;
         ensure!(self.joined == Some(second.epoch), "ZooKeeper has a new leader");
         // Without a transaction in this epoch, both connections have the same history.
         while second.zxid.counter() > 0 && self.zxid() < second.zxid {
