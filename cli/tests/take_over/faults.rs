@@ -87,8 +87,10 @@ fn zookeeper_starts_again_only_after_a_committed_abort() -> Result<()> {
     let load = CheckedLoad::start(scene.all_addresses(), 5)?;
     let expect_old_serves = |scene: &mut Scene| {
         let _ = fs::remove_file(scene.file("failing-Tail"));
-        ensure!(scene.status(0)?["follow"]["phase"] == "Following");
+        ensure!(scene.status(0)?["follow"]["phase"] != "Aborted");
+        // A leader that was not stopped can be joined just before it notices the loss of its quorum.
         scene.old.wait_serving()?;
+        scene.wait_for("phase", "Following")?;
         load.wait_for_writes(20)
     };
     disturb(&mut scene, Victim::Command, (Call::Stop, 3))?;
