@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::{env, thread};
 
 use anyhow::{Context as _, Result};
+use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
 
@@ -52,10 +53,19 @@ async fn supervise(options: &Options, stop: &CancellationToken) -> Result<()> {
     let program = env::current_exe().context("cannot find this program to start the members")?;
     let directory = Directory::create(&program, &options.temp_dir.clone().unwrap_or_else(env::temp_dir))?;
     let mut ensemble = Ensemble::plan(&program, &directory, options)?;
-    stop.run_until_cancelled(serve(&mut ensemble, options)).await.unwrap_or(Ok(()))
+    let Some(socket) = stop.run_until_cancelled(start(&mut ensemble, options)).await else {
+        let cause =
+            if options.exit_with_stdin { "a signal or the end of standard input" } else { "a signal" };
+        // The reader of standard error may be gone too.
+        let _ = writeln!(io::stderr(), "{cause} stopped the ensemble before it served");
+        return Ok(());
+    };
+    stop.run_until_cancelled(control::serve(socket?, options.listen, &mut ensemble)).await;
+    Ok(())
 }
 
-async fn serve(ensemble: &mut Ensemble<'_>, options: &Options) -> Result<()> {
+/// Starts the members and prints their addresses. Returns the socket for requests.
+async fn start(ensemble: &mut Ensemble<'_>, options: &Options) -> Result<TcpListener> {
     let wanted = SocketAddr::new(options.listen, options.control_port);
     let socket = sockets::bind_address(wanted)
         .with_context(|| format!("cannot listen for requests on {wanted}: choose another --control-port"))?;
@@ -68,8 +78,7 @@ async fn serve(ensemble: &mut Ensemble<'_>, options: &Options) -> Result<()> {
     description["control"] = control.into();
     let text = if options.json { description.to_string() } else { for_people(&description) };
     writeln!(io::stdout(), "{text}").context("cannot print the addresses")?;
-    control::serve(socket, options.listen, ensemble).await;
-    Ok(())
+    Ok(socket)
 }
 
 fn for_people(description: &serde_json::Value) -> String {

@@ -83,3 +83,9 @@ fn a_failed_start_says_why_and_leaves_nothing() {
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
     }
 }
+
+#[test]
+fn input_that_is_closed_from_the_start_ends_it_with_a_message() {
+    let output = command(&["--members=3"]).stdin(Stdio::null()).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the end of standard input"), "{output:?}");
+}
