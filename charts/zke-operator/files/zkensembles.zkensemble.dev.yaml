@@ -1077,7 +1077,7 @@ spec:
                         maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days
                           rule: >-
                             self != '' &&
                             self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
@@ -1356,7 +1356,7 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days
                       rule: >-
                         self != '' &&
                         self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
@@ -1781,7 +1781,7 @@ spec:
                         maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days
                           rule: >-
                             self != '' &&
                             self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
@@ -1792,7 +1792,7 @@ spec:
                         maxLength: 20
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
+                        - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days
                           rule: >-
                             self != '' &&
                             self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
@@ -1805,7 +1805,7 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days
                       rule: >-
                         self != '' &&
                         self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
@@ -2211,7 +2211,7 @@ spec:
                     maxLength: 20
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
+                    - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days
                       rule: >-
                         self != '' &&
                         self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')
@@ -2226,7 +2226,7 @@ spec:
                           maxLength: 20
                           type: string
                           x-kubernetes-validations:
-                          - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h
+                          - message: must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days
                             rule: >-
                               self != '' &&
                               self.matches('^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$')

@@ -297,7 +297,10 @@ pub fn refused(what: &str, code: ErrorCode) -> Error {
             Exit::Denied,
             "the server requires a valid login: in Kubernetes, add --zk-user NAME; zke --help lists the other logins",
         ),
-        ErrorCode::QuotaExceeded => (Exit::Denied, "a quota is exceeded, or the servers are short of space"),
+        ErrorCode::QuotaExceeded => (
+            Exit::Denied,
+            "a quota is exceeded, or the servers are short of memory or disk space, which zke status shows",
+        ),
         ErrorCode::BadVersion => (Exit::Conflict, "it has another version"),
         ErrorCode::NodeExists => (Exit::Conflict, "it exists already"),
         ErrorCode::NotEmpty => (Exit::Conflict, "it has children"),

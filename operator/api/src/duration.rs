@@ -18,7 +18,7 @@ pub struct Duration {
 /// The pattern allows less than 125 years, because the API server computes in nanoseconds, and 64 bits of them are 292
 /// years. Three decimals always give whole milliseconds.
 const PATTERN: &str = "^([0-9]{1,4}d)?([0-9]{1,5}([.][0-9]{1,3})?h)?([0-9]{1,7}([.][0-9]{1,3})?m)?([0-9]{1,9}([.][0-9]{1,3})?s)?([0-9]{1,12}ms)?$";
-const SPELLING: &str = "must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h";
+const SPELLING: &str = "must be a duration such as 500ms, 1.5s, 5m, 7d or 1d12h, with whole days";
 const DAY_MS: u64 = 86_400_000;
 
 impl Duration {

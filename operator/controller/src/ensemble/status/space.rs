@@ -39,7 +39,7 @@ pub(super) fn report_space(
             "is too large for the {medium} of {pods}. Writes that grow it are refused while the leader or a majority has no room"
         )
     } else {
-        format!("has nearly filled its share of the {medium} of {pods}")
+        format!("has filled more than three quarters of its share of the {medium} of {pods}")
     };
     let message =
         format!("the tree {state}. Raise {field}, or delete znodes: zke du shows the largest subtrees");
