@@ -116,7 +116,9 @@ fn a_cluster_that_is_installed_again_reports_old_data_unless_its_label_has_delet
         cluster["spec"]["replicas"] = json!(1);
         cluster["spec"]["storageType"] = json!("ephemeral");
         cluster["spec"]["ephemeral"] = json!({"emptydirvolumesource": {"sizeLimit": "300Mi"}});
-        let zke = |command: &str| document::typed(scenario, &format!("zke -e {NAME} {command}"));
+        let zke = |command: &str| {
+            document::typed(scenario, &format!("zke -n {} -e {NAME} {command}", scenario.namespace))
+        };
         // Returns the message of the condition, and leaves data behind.
         let install_and_delete = |cluster: &Value, has_old_data: bool| {
             scenario.apply(cluster)?;
