@@ -141,7 +141,7 @@ fn read_text(path: &Path) -> Result<String, ConfigError> {
         .map_err(|source| ConfigError::Read { path: path.to_owned(), source })
 }
 
-fn read_myid(data_dir: &Path) -> Result<String, ConfigError> {
+pub(crate) fn read_myid(data_dir: &Path) -> Result<String, ConfigError> {
     let path = data_dir.join("myid");
     text_file::read(&path, NotUtf8::Latin1).map_err(|source| ConfigError::ReadMyId { path, source })
 }

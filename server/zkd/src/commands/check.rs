@@ -2,6 +2,9 @@
 //!
 //! The configuration may be meant for another machine or user. A file that only they would find or read causes a warning.
 
+mod directories;
+mod ports;
+
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -39,6 +42,8 @@ impl Check {
             Ok(mut report) => {
                 if let Some(config) = report.config.take() {
                     check_files(&config, &mut report);
+                    directories::check(&config, &mut report);
+                    ports::check(&config, &mut report);
                 }
                 // A reader that stopped early, such as head, is not an error.
                 let _ = write!(io::stdout(), "{report}");
@@ -86,13 +91,13 @@ fn doubt(error: &Error, data_dir: &Path) -> Option<&'static str> {
             let has_folder = file_of(error).and_then(Path::parent).is_some_and(Path::exists);
             (!has_folder && !data_dir.exists()).then_some("Repeat the check on the server's machine")
         }
-        ErrorKind::PermissionDenied => {
-            let is_server =
-                data_dir.metadata().is_ok_and(|dir| dir.uid() == rustix::process::geteuid().as_raw());
-            (!is_server).then_some("Repeat the check with sudo")
-        }
+        ErrorKind::PermissionDenied => (!is_own(data_dir)).then_some("Repeat the check with sudo"),
         _ => None,
     }
+}
+
+fn is_own(dir: &Path) -> bool {
+    dir.metadata().is_ok_and(|dir| dir.uid() == rustix::process::geteuid().as_raw())
 }
 
 fn file_of(error: &Error) -> Option<&Path> {
@@ -109,11 +114,20 @@ fn file_of(error: &Error) -> Option<&Path> {
 
 /// Reads the files again as the owner of the `dataDir`, if this process is root. Returns warnings, because the server
 /// may run as another user, or get more groups from its unit.
-#[cfg(target_os = "linux")]
 fn unreadable_for_server(config: &Config) -> Vec<String> {
+    let read = || {
+        let errors = read_files(config).into_iter().chain(follow::check_files(config).err());
+        errors.map(|error| format!("{error:#}. Let that user read the file")).collect()
+    };
+    as_server(config, read).unwrap_or_default()
+}
+
+/// Returns the problems that `find` reports as the owner of the `dataDir`. `None` unless root can change to that user.
+#[cfg(target_os = "linux")]
+fn as_server(config: &Config, find: impl FnOnce() -> Vec<String> + Send) -> Option<Vec<String>> {
     use rustix::thread::{Gid, Uid, set_thread_gid, set_thread_groups, set_thread_uid};
 
-    let Some(owner) = super::directories::owner_of(&config.data_dir) else { return Vec::new() };
+    let owner = super::directories::owner_of(&config.data_dir)?;
     // A static program cannot ask the system's name services itself.
     let listed = std::process::Command::new("id").args(["-G", &owner.user.to_string()]).output();
     let listed = listed.map(|id| String::from_utf8_lossy(&id.stdout).into_owned()).unwrap_or_default();
@@ -122,22 +136,17 @@ fn unreadable_for_server(config: &Config) -> Vec<String> {
         set_thread_groups(&groups).ok()?;
         set_thread_gid(groups.first().copied().unwrap_or(Gid::from_raw(owner.group))).ok()?;
         set_thread_uid(Uid::from_raw(owner.user)).ok()?;
-        let errors = read_files(config).into_iter().chain(follow::check_files(config).err());
         let user = owner.user;
         Some(
-            errors
-                .map(|error| {
-                    format!("as user {user}, who owns the dataDir: {error:#}. Let that user read the file")
-                })
-                .collect(),
+            find().iter().map(|problem| format!("as user {user}, who owns the dataDir: {problem}")).collect(),
         )
     };
-    std::thread::scope(|scope| scope.spawn(read).join().ok().flatten().unwrap_or_default())
+    std::thread::scope(|scope| scope.spawn(read).join().ok().flatten())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn unreadable_for_server(_config: &Config) -> Vec<String> {
-    Vec::new()
+fn as_server(_config: &Config, _find: impl FnOnce() -> Vec<String> + Send) -> Option<Vec<String>> {
+    None
 }
 
 /// The warnings that a server would log about its files.

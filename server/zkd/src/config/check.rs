@@ -112,6 +112,7 @@ pub fn check(file: &Path, properties: &[(String, String)]) -> Result<Report, Con
             (Some((_, problem)), _) => Verdict::Refused(problem.clone()),
             (None, _) if is_dropped => Verdict::Ignored(DROPPED),
             (None, Some(Effect::NotNeeded(why) | Effect::NotServed(why))) if is_left => Verdict::Ignored(why),
+            (None, Some(_)) if is_left && starts && property.value.is_empty() => Verdict::Ignored("it has no value"),
             (None, Some(Effect::Honoured)) if is_left && starts => Verdict::Ignored(NOT_ASKED_FOR),
             (None, Some(_)) if key != property.key && !is_left => Verdict::Differs(PREFIXED),
             (None, Some(Effect::Differs(how))) => Verdict::Differs(how),
@@ -147,10 +148,10 @@ impl fmt::Display for Report {
             }
         }
         self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
-        let end = if self.starts {
-            "a server can start with this file"
-        } else {
-            "no server can start with this file"
+        let end = match (self.starts, self.findings.is_empty()) {
+            (true, true) => "a server can start with this file",
+            (true, false) => "a server can start with this file, unless a warning above prevents it",
+            (false, _) => "no server can start with this file",
         };
         writeln!(f, "{end}")
     }

@@ -55,3 +55,47 @@ fn a_password_in_single_quotes_is_reported_and_not_shown() {
         assert!(!report.contains("hunter2"), "{report}");
     }
 }
+
+#[test]
+fn a_port_that_is_used_twice_is_refused_unless_only_http_is_lost() {
+    for (lines, expected) in [
+        ("admin.serverPort=2181", (false, true)),
+        ("admin.serverPort=2181\nclientPortAddress=127.0.0.1", (false, true)),
+        ("server.1=127.0.0.1:2181:2\nserver.2=127.0.0.1:3:4", (false, true)),
+        ("metricsProvider.httpPort=8080", (true, true)),
+        ("admin.serverPort=2181\nadmin.enableServer=false", (true, false)),
+        ("admin.serverPort=2181\nadmin.serverAddress=127.0.0.2\nclientPortAddress=127.0.0.1", (true, false)),
+    ] {
+        let (starts, report) = check(lines, None);
+        assert_eq!((starts, report.contains(" are both ")), expected, "{report}");
+    }
+}
+
+#[test]
+fn directories_that_would_end_a_start_cause_a_warning() {
+    let servers = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4";
+    for (lines, files, warning) in [
+        (servers, &[][..], None),
+        (servers, &["myid"], None),
+        (servers, &["lock"], Some("myid: write the N")),
+        ("", &["identity", "log-0001"], None),
+        ("dataLogDir=FILE", &["identity", "log-0001"], Some("is a log in dataDir")),
+        ("", &["version-2/log.1"], Some("is data of Apache ZooKeeper")),
+    ] {
+        let dir = TempDir::new().unwrap();
+        let data = dir.path().join("data");
+        for file in files.iter().map(|name| data.join(name)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "1").unwrap();
+        }
+        let (starts, report) = check(&format!("dataDir={}\n{lines}", text(&data)), None);
+        assert!(starts && warning.is_none_or(|warning| report.contains(warning)), "{report}");
+        assert_eq!(report.ends_with("can start with this file\n"), warning.is_none(), "{report}");
+    }
+}
+
+#[test]
+fn a_setting_without_a_value_has_no_effect() {
+    let (starts, report) = check("zke.maxApplyLevel=", None);
+    assert!(starts && report.contains("zke.maxApplyLevel=: NO EFFECT: it has no value"), "{report}");
+}

@@ -1,0 +1,70 @@
+//! Finds what would end a start in an existing `dataDir` and its `dataLogDir`. Changes and locks nothing.
+//!
+//! All findings are warnings, because a configuration is often checked before its directories are prepared.
+
+use std::io;
+use std::path::Path;
+
+use anyhow::{Context as _, Error, Result};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use zke_storage::disk::links;
+
+use super::{as_server, is_own};
+use crate::commands::target::is_same;
+use crate::config::{Config, Ensemble, Report, read_myid};
+use crate::existing_data::old_data;
+
+pub(super) fn check(config: &Config, report: &mut Report) {
+    if !config.data_dir.exists() {
+        return;
+    }
+    let found = as_server(config, || as_owner(config))
+        .unwrap_or_else(|| if is_own(&config.data_dir) { as_owner(config) } else { as_other_user(config) });
+    found.iter().for_each(|problem| report.warn(problem));
+}
+
+fn as_owner(config: &Config) -> Vec<String> {
+    let writable = expect_writable(&config.data_dir).and_then(|()| expect_writable(&config.log_dir));
+    let errors = writable.map_or_else(|error| vec![error], |()| refusals(config));
+    errors.iter().map(|error| format!("{error:#}")).collect()
+}
+
+fn as_other_user(config: &Config) -> Vec<String> {
+    let describe = |error: &Error| match error.root_cause().downcast_ref::<io::Error>().map(io::Error::kind) {
+        Some(io::ErrorKind::PermissionDenied) => {
+            "you may not read the server's directories. Repeat the check with sudo".to_owned()
+        }
+        _ => format!("{error:#}"),
+    };
+    let mut found: Vec<_> = refusals(config).iter().map(describe).collect();
+    found.dedup();
+    found
+}
+
+/// Runs the checks that a start makes before it reads its data.
+fn refusals(config: &Config) -> Vec<Error> {
+    let (data, log) = (&config.data_dir, &config.log_dir);
+    if let Err(error) = [data, log].iter().try_for_each(|dir| links::check(&dir.join(old_data::FOLDER))) {
+        return vec![Error::from(error).context("cannot check the server's directories")];
+    }
+    let mut errors = Vec::new();
+    if matches!(config.ensemble, Ensemble::ZooCfg { .. }) {
+        errors.extend(read_myid(data).err().map(Error::from));
+    }
+    errors.extend(old_data::refuse(data, log).err().map(Error::from));
+    if !is_same(data, log) {
+        errors.extend(old_data::refuse_second_log(data).err().map(Error::from));
+    }
+    errors
+}
+
+/// Checks that this thread's user can use `dir`, or create it.
+fn expect_writable(dir: &Path) -> Result<()> {
+    let rights = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+    let path = Path::new(".").join(dir);
+    let nearest = path.ancestors().map(|path| access(path, rights)).find(|found| *found != Err(Errno::NOENT));
+    nearest.unwrap_or(Ok(())).map_err(io::Error::from).with_context(|| {
+        format!("cannot write to {}: make it a directory that the server's user owns", dir.display())
+    })
+}
