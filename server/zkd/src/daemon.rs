@@ -96,7 +96,21 @@ impl Daemon {
     /// Runs the background work for clients, and periodically reloads certificates and users. Runs as long as it is
     /// polled.
     pub async fn run(&self) {
-        tokio::join!(self.clients.run(), self.access.follow_files());
+        tokio::join!(self.clients.run(), self.access.follow_files(), self.watch_apply_level());
+    }
+
+    /// Warns once if the apply level is above `zke.maxApplyLevel`. A leader without that setting can raise it at any time.
+    async fn watch_apply_level(&self) {
+        let Some(max) = self.config.apply_level_max else { return };
+        let level = || self.clients.member.status().apply_level;
+        while level() <= max {
+            tokio::time::sleep(LIVE_INTERVAL).await;
+        }
+        let level = level();
+        tracing::warn!(
+            "zke.maxApplyLevel={max} keeps no way back: the apply level is already {level}, and never falls. A version \
+             without that level cannot start with this data. Set the present level on all servers, or remove the setting"
+        );
     }
 
     /// Applies the settings that need no restart whenever their file changes. Runs as long as it is polled.

@@ -69,6 +69,18 @@ fn the_apply_level_stays_until_its_setting_is_removed() {
 }
 
 #[test]
+fn a_server_warns_if_the_apply_level_is_above_its_setting() {
+    let dir = TempDir::new().unwrap();
+    let (mut server, _) = with_metrics(&dir, "zke.maxApplyLevel=6");
+    Raw::connect(server.address).0.call(raw::create("/kept", "", 0)).unwrap();
+    server.shut_down().unwrap();
+    assert!(!server.log().contains("no way back"));
+    server.edit(|text| text.replace("zke.maxApplyLevel=6", "zke.maxApplyLevel=5")).unwrap();
+    server.start().unwrap();
+    server.wait_logged("no way back: the apply level is already 6", 1).unwrap();
+}
+
+#[test]
 fn only_a_stored_backup_sets_the_metric_and_a_restart_keeps_it() {
     let dir = TempDir::new().unwrap();
     let (mut server, metric) = with_metrics(&dir, "");
