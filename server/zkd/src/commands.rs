@@ -36,7 +36,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use zke_storage::StorageError;
 
 use crate::config;
 use crate::existing_data::replay::InspectError;
@@ -135,11 +134,8 @@ fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
         Err(InspectError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(flaw) => {
             let cause = flaw.source().map(|cause| format!(": {cause}")).unwrap_or_default();
-            eprintln!("{flaw}{cause}");
-            if matches!(flaw, InspectError::Storage(StorageError::Missing { file }) if file.starts_with("log-"))
-            {
-                eprintln!("{}", directories.log_advice("--log"));
-            }
+            let message = directories.without_log(&flaw, "--log").unwrap_or_else(|| format!("{flaw}{cause}"));
+            eprintln!("{message}");
             ExitCode::FAILURE
         }
     }

@@ -122,7 +122,7 @@ impl Overview {
         for (state, what) in [
             (State::Lagging, "lagging"),
             (State::Restarting, "restarting"),
-            (State::NotAsked, "more not in --hosts"),
+            (State::NotAsked, "more not asked"),
         ] {
             if count(state) > 0 {
                 text += &format!(", {} {what}", count(state));

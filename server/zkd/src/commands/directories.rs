@@ -14,8 +14,9 @@ use zke_storage::disk::owner::{self, Owner};
 use zke_storage::{ReadOnlyDisk, RealDisk, StorageError};
 
 use super::report::{Failure, Outcome, Reason, storage};
-use super::target::{expect_empty, is_same};
+use super::target::{contains, expect_empty, is_same};
 use crate::config::{self, properties};
+use crate::existing_data::replay::InspectError;
 use crate::files::text_file::BYTE_ORDER_MARK;
 use crate::membership::ALONE_NAME;
 
@@ -104,9 +105,20 @@ impl Directories {
     /// Refuses directories with data. One of them may be in the other. `sources` are the paths that the command reads.
     pub fn expect_empty(&self, sources: &[&Path]) -> Outcome<()> {
         let own: Vec<_> = self.paths().collect();
-        let options =
-            if self.config.is_some() { ["dataDir", "dataLogDir"] } else { ["--data-dir", "--log-dir"] };
-        options.iter().zip(&own).try_for_each(|(option, dir)| expect_empty(option, dir, sources, &own))
+        let advice = match self.config {
+            Some(_) if sources.iter().any(|source| own.iter().any(|dir| contains(dir, source))) => {
+                ["Keep it: move it elsewhere first, or name new directories with dataDir and dataLogDir"; 2]
+            }
+            Some(_) => {
+                ["Keep its files: stop the server, and move all except myid out of its dataDir and dataLogDir";
+                    2]
+            }
+            None => [
+                "Keep it, and name a new directory with --data-dir",
+                "Keep it, and name a new directory with --log-dir",
+            ],
+        };
+        own.iter().zip(advice).try_for_each(|(dir, advice)| expect_empty(dir, sources, &own, advice))
     }
 
     /// The server's number, if the configuration describes an ensemble and the directory has a `myid`.
@@ -128,6 +140,13 @@ impl Directories {
             );
             Failure::new(Reason::InvalidRequest, message)
         })
+    }
+
+    /// Explains `flaw` if the directory has no log at all. It is then more likely the wrong directory than a damaged one.
+    pub fn without_log(&self, flaw: &InspectError, option: &str) -> Option<String> {
+        let dir = self.log.as_ref().unwrap_or(&self.data).display();
+        matches!(flaw, InspectError::Storage(StorageError::Missing { file }) if file == "log-*")
+            .then(|| format!("{dir} contains no log. {}", self.log_advice(option)))
     }
 
     /// Says what to check if the log is missing or unreadable. `option` is the one for the directory of the log.

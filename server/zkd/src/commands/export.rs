@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use zke_storage::{DiskState, Identity, StorageError};
+use zke_storage::{DiskState, Identity};
 use zke_tree::{CONFIG_PATH, LogIndex, State, StoredNode, is_session_id};
 use zke_wire::{SessionId, Zxid};
 use zke_zookeeper_files::{
@@ -41,7 +41,8 @@ pub struct Export {
 impl Export {
     pub(super) fn run(&self) -> Outcome<Report> {
         let directories = self.server.directories()?;
-        expect_empty("--to", &self.to, &directories.paths().collect::<Vec<_>>(), &[])?;
+        let sources: Vec<_> = directories.paths().collect();
+        expect_empty(&self.to, &sources, &[], "Keep it, and name a new directory with --to")?;
         let state = Self::state(&directories)?;
         // Use a zxid above the last one that clients have seen. After a reconnect, ZooKeeper notifies clients only of
         // later changes, and they must learn that the ephemeral nodes of other sessions were deleted.
@@ -78,17 +79,12 @@ impl Export {
             Failure::new(Reason::NotFound, message)
         })?;
         expect_exportable(&directories.data, identity.state)?;
-        let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| match flaw {
-            InspectError::Storage(StorageError::Missing { .. }) if directories.log.is_none() => {
-                let message = format!(
-                    "{} contains no log. {}",
-                    directories.data.display(),
-                    directories.log_advice("--log-dir")
-                );
-                Failure::new(Reason::NotFound, message)
+        let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| {
+            match (directories.without_log(&flaw, "--log-dir"), flaw) {
+                (Some(message), _) => Failure::new(Reason::NotFound, message),
+                (None, InspectError::Storage(error)) => storage(&error),
+                (None, flaw) => Failure::new(Reason::Corrupt, flaw.to_string()),
             }
-            InspectError::Storage(error) => storage(&error),
-            flaw => Failure::new(Reason::Corrupt, flaw.to_string()),
         })?;
         // A disk keeps the state `Joining` after it has caught up, so that state alone is no reason to refuse it.
         if identity.state == DiskState::Joining && state.applied().0 == LogIndex(0) {

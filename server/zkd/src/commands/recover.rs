@@ -38,6 +38,9 @@ impl Recover {
             }
         };
         let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| {
+            if let Some(message) = directories.without_log(&flaw, "--log-dir") {
+                return Failure::new(Reason::NotFound, message);
+            }
             let advice = directories.log_advice("--log-dir");
             Failure::new(Reason::Corrupt, format!("cannot read {dir}: {flaw}. {advice}"))
         })?;

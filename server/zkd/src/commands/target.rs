@@ -10,9 +10,9 @@ use zke_storage::disk::links;
 
 use super::report::{Failure, Outcome, Reason};
 
-/// Refuses a directory that is not empty. A missing directory counts as empty. `option` is the one that names it, and
+/// Refuses a directory that is not empty. A missing directory counts as empty. `advice` ends the refusal, and
 /// `sources` are the paths that the command reads. `targets` are all that it writes to, which the caller checks too.
-pub(super) fn expect_empty(option: &str, target: &Path, sources: &[&Path], targets: &[&Path]) -> Outcome<()> {
+pub(super) fn expect_empty(target: &Path, sources: &[&Path], targets: &[&Path], advice: &str) -> Outcome<()> {
     let dir = target.display();
     let read = |error: &io::Error| Failure::io(format_args!("read {dir}"), error);
     links::check(target).map_err(|error| read(&error))?;
@@ -32,9 +32,7 @@ pub(super) fn expect_empty(option: &str, target: &Path, sources: &[&Path], targe
         } else {
             name.display().to_string()
         };
-        let message = format!(
-            "{dir} is not empty: it contains {content}. Keep it, and name a new directory with {option}"
-        );
+        let message = format!("{dir} is not empty: it contains {content}. {advice}");
         return Err(Failure::new(Reason::DiskNotBlank, message));
     }
     Ok(())
@@ -46,6 +44,6 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
     id(one).is_some_and(|one| Some(one) == id(other))
 }
 
-fn contains(dir: &Path, path: &Path) -> bool {
+pub(super) fn contains(dir: &Path, path: &Path) -> bool {
     path.canonicalize().is_ok_and(|path| path.ancestors().any(|above| is_same(dir, above)))
 }
