@@ -41,14 +41,14 @@ fn volumes_win_over_the_latest_backup_and_a_damaged_one_stops_the_start() -> Res
 
     scenario.run("delete zke/zk pvc/data-zk-0 --cascade=foreground")?;
     let change = |name, call| {
-        let program = format!("import glob, os\nfor file in glob.glob('/backup/shop/*/tuesday.*'): {call}");
+        let program = format!("import glob, os\nfor file in glob.glob('/backup/shop/*/tuesday-*'): {call}");
         on_claim(&scenario, name, "backups", &program)
     };
     change("damage", "os.truncate(file, 20)")?;
     scenario.apply(&latest)?;
     let message = ensemble.wait_for_reason("Stalled", "ArchiveRefused")?;
     println!("{message}");
-    ensure!(message.contains("tuesday.zks") && message.contains("monday.zks") && ensemble.pods()?.is_empty());
+    ensure!(message.contains("/tuesday-") && message.contains("/monday-") && ensemble.pods()?.is_empty());
     change("remove", "os.remove(file)")?;
     scenario.run("delete jobs --selector=app.kubernetes.io/name=zkd-restore")?;
     ensemble.wait_for_status("the choice", |status| status["origin"].is_object())?;

@@ -119,7 +119,8 @@ fn round_trip(scene: &Scene, secret: &str) {
         let keys = [(secret, key)];
         let backup = run(&mut scene.backup(to, &keys));
         let verify = scene.zkd(&["verify", &format!("{to}/{path}")], &keys);
-        for ended in [backup, verify, scene.zkd(&["prune", "--dir", to, path], &keys)] {
+        let latest = scene.zkd(&["latest", to, "--ensemble", "apps/prod"], &keys);
+        for ended in [backup, verify, latest, scene.zkd(&["prune", "--dir", to, path], &keys)] {
             ended.failed(reason, words);
             assert!(!ended.stderr.contains(key), "{}", ended.stderr);
         }
