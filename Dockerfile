@@ -7,18 +7,20 @@
 ARG BASE=docker.io/library/rust:1.95.0-slim-bookworm
 
 FROM ${BASE} AS build
-# A profile of Cargo.toml.
+# A profile of Cargo.toml. `dist` makes a faster server, and takes longer.
 ARG PROFILE=release
 # Both programs are compiled together, because they share most libraries.
 ARG PROGRAMS="zkd zke-operator"
 WORKDIR /src
 COPY . .
 # Cargo compares the times of files. Without `touch`, the cache could supply the code of another checkout.
+# On arm64, relocatable code would overflow the global offset table of the static glibc.
 RUN --mount=type=cache,id=zkensemble-crates,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,id=zkensemble-target,target=/target,sharing=locked \
     set -e; \
     find . -type f -exec touch {} +; \
     host=$(rustc --print host-tuple); \
+    case $host in aarch64-*) RUSTFLAGS="$RUSTFLAGS -C relocation-model=static";; esac; \
     RUSTFLAGS="$RUSTFLAGS -C target-feature=+crt-static -C link-arg=xtask/src/image/name_services.c" \
         cargo build --locked --profile "$PROFILE" --target "$host" --target-dir /target $(printf ' --package %s' $PROGRAMS); \
     if [ "$PROFILE" = dev ]; then folder=debug; else folder=$PROFILE; fi; \

@@ -45,6 +45,9 @@ const RUST: [[&str; 3]; 4] = [
 /// A C compiler that has the headers of macOS.
 const ZIG: &str = "ziglang==0.15.2";
 
+/// The option of rustc that a large static program for arm64 needs. Without it, Rust's code fills the 4,096 entries of
+/// the global offset table that glibc can reach, and linking fails. Such a program has a fixed address either way.
+pub const ARM64_FIXED_ADDRESSES: &str = "-Crelocation-model=static";
 const ARM64_LINKER: &str = "aarch64-linux-gnu-gcc";
 const EMULATOR: &str = "qemu-aarch64-static";
 const ARM64_TOOLS: [(&str, &str); 3] = [
@@ -75,7 +78,9 @@ pub fn check_for_macos(checkout: &Checkout, progress: &Progress) -> Result<()> {
 /// Builds a static zkd for arm64. Returns the emulator that runs it, and the program.
 pub fn zkd_for_arm64(checkout: &Checkout, progress: &Progress) -> Result<(&'static str, PathBuf)> {
     install_programs(&ARM64_TOOLS, progress)?;
-    let options = format!("-Ctarget-feature=+crt-static -Cdebug-assertions=off -Clinker={ARM64_LINKER}");
+    let options = format!(
+        "-Ctarget-feature=+crt-static {ARM64_FIXED_ADDRESSES} -Cdebug-assertions=off -Clinker={ARM64_LINKER}"
+    );
     let build = cargo(checkout, &options, progress)?.args([
         "build",
         "--locked",

@@ -7,6 +7,7 @@ use anyhow::{Context, Error, Result};
 use clap::ValueEnum;
 use zke_kit::build;
 use zke_kit::checkout::Checkout;
+use zke_kit::cross::ARM64_FIXED_ADDRESSES;
 use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
@@ -153,6 +154,7 @@ fn compile_with(
 ) -> Result<PathBuf> {
     let (name, target) = (profile.name(), architecture.target());
     let mut flags: Vec<String> = STATIC_FLAGS.iter().copied().map(str::to_owned).collect();
+    flags.extend((architecture == Architecture::Arm64).then(|| ARM64_FIXED_ADDRESSES.to_owned()));
     flags.extend(option.map(|(name, path)| format!("-C{name}={}", path.display())));
     let mut cargo = build::cargo(checkout)
         .args(["build", "--locked", "--profile", name, "--target", target, "--target-dir"])
