@@ -10,6 +10,7 @@ use super::CommandLine;
 /// The files that are not named after their commands. Files without a command may name only global options.
 const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("bucket", &["backups"]),
+    ("checks", &["take-over"]),
     ("claim", &["backups"]),
     ("destination", &["backups"]),
     ("in_place", &["restore"]),
@@ -19,6 +20,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("origin", &["restore"]),
     ("protection", &["backup"]),
     ("read", &["ls", "tree", "du"]),
+    ("readers", &["take-over"]),
     ("request", &["restore"]),
     ("shell", &["take-over"]),
     ("source", &["ls"]),
