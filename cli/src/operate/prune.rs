@@ -61,7 +61,7 @@ pub async fn run(place: &ConnectOptions, asked: &Prune, format: Format) -> Resul
     let destination = asked.destination.find(place).await?;
     let destination =
         destination.ok_or_else(|| Exit::Usage.because("name a URL, a directory or a --schedule"))?;
-    let listing = destination.list(place, &asked.destination.claim).await?;
+    let listing = destination.list_checked(place, &asked.destination.claim).await?;
     let objects = Objects::read(place, &destination).await?;
     let mut rows = Vec::new();
     for (backup, fate) in asked.retention.apply(&listing, Timestamp::now().as_millisecond())? {

@@ -37,14 +37,14 @@ pub struct Restore {
     /// the last backup]
     #[arg(long)]
     latest: bool,
-    /// With --latest: the ensemble that was backed up [default: the one that is restored]
+    /// With --latest: the ensemble that was backed up [default: the ZkEnsemble that is restored, or the only one]
     #[arg(long, value_name = "NAMESPACE/NAME|ID", requires = "latest")]
     of: Option<String>,
     /// The checksum of the archive that --latest has chosen.
     #[arg(skip)]
     sha256: Option<String>,
     /// Change nothing. Print the manifest or, with --path, the znodes that would be restored
-    #[arg(long, requires = "mode", conflicts_with = "no_wait")]
+    #[arg(long, conflicts_with = "no_wait")]
     dry_run: bool,
     #[command(flatten)]
     wait: Wait,
@@ -130,6 +130,9 @@ pub async fn run(place: &ConnectOptions, mut asked: Restore, format: Format) -> 
             "a restore into a new ensemble does not use -e: remove it and use --to, or restore into this ensemble with --in-place or --path"
         }
         (Some(name), true) => return new_ensemble::run(place, asked, name, format).await,
+        (None, false) if asked.dry_run => {
+            "a restore into an empty directory has no dry run, because it replaces no data: remove --dry-run, or check the archive with zkd verify"
+        }
         (None, false) => {
             let dir = data_dir(place)?;
             let (report, message) = asked.by_zkd(place, |zkd| zkd.args(place.for_zkd(dir))).await?;

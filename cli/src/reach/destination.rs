@@ -70,12 +70,23 @@ impl Destination {
 
     /// Returns all backups, the oldest first.
     pub async fn list(&self, place: &ConnectOptions, claim: &ClaimOptions) -> Result<Vec<Listed>> {
+        self.read(place, claim, false).await
+    }
+
+    /// Like [`Self::list`], and checks the content of each ensemble's newest backup.
+    pub async fn list_checked(&self, place: &ConnectOptions, claim: &ClaimOptions) -> Result<Vec<Listed>> {
+        self.read(place, claim, true).await
+    }
+
+    async fn read(&self, place: &ConnectOptions, claim: &ClaimOptions, checks: bool) -> Result<Vec<Listed>> {
         match self.address.clone() {
             Address::Claim(folder) if is_archive(&folder.path) => {
                 Err(Exit::Usage.because(format!("{} is an archive: name its folder", self.address)))
             }
             Address::Claim(folder) => {
-                parse_listing(&claim.read(place, &folder, &["zkd", "list"], None).await?)
+                let command: &[&str] =
+                    if checks { &["zkd", "list", "--check-newest"] } else { &["zkd", "list"] };
+                parse_listing(&claim.read(place, &folder, command, None).await?)
             }
             Address::Direct(Location::File(path))
                 if place.is_kubernetes() && !path.try_exists().unwrap_or(true) =>
@@ -87,7 +98,16 @@ impl Destination {
             }
             Address::Direct(location) => {
                 let access = self.bucket.without_encryption_secret().access(place, &location, None).await?;
-                blocking(move || Ok(zke_backups::list(&location, &access)?)).await
+                blocking(move || {
+                    let mut listing = zke_backups::list(&location, &access)?;
+                    if checks {
+                        let open =
+                            |path: &str| location.join(path).open(&access).map_err(|error| error.message);
+                        zke_backups::check_newest(&mut listing, open);
+                    }
+                    Ok(listing)
+                })
+                .await
             }
         }
     }

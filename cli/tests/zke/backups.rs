@@ -116,6 +116,12 @@ fn the_latest_backup_is_restored_and_old_ones_are_pruned() -> Result<()> {
     shell.expect("zke prune b --keep-last 1 --dry-run", &["2 backups deleted, 2 kept (dry run"])?;
     shell.expect("zke prune b --keep-last 2", &["1 backup deleted, 3 kept"])?;
     ensure!(!shell.expect("ls b/*", &["second.zks"])?.contains("first"));
+    shell.expect("zke restore b/*/second.zks --latest --path /app", &["one archive", "[exit 2]"])?;
+    shell.expect("zke restore b --latest --dry-run", &["has no dry run", "[exit 2]"])?;
+    shell.expect(
+        "for file in b/*/third.zks; do printf rot 1<>$file; done; zke prune b --keep-last 1",
+        &["its checksum differs", "0 backups deleted"],
+    )?;
 
     shell.expect(
         "for file in b/*/third.zks; do echo >> $file; done; zke backups b",

@@ -1,15 +1,17 @@
 //! Lists the backups in a bucket or a folder. It reads their manifests, so it needs no decryption key.
 //!
 //! A listing is complete, or it fails. A file that cannot be read is listed with its flaw, and hides no other backup.
-//! The content of an archive is not checked.
+//! Only [`check_newest`] reads the content of archives.
 
 mod in_bucket;
 mod in_folder;
+mod newest;
 
 use serde::{Deserialize, Serialize};
 use zke_storage::ArchiveHeader;
 
 pub use self::in_folder::{Links, list_folder};
+pub use self::newest::check_newest;
 use crate::access::Access;
 use crate::bucket::Stored;
 use crate::error::{Error, ErrorKind};

@@ -19,7 +19,7 @@ mod writer;
 
 pub use access::{Access, StoreArgs};
 pub use archive::{Archive, Verified};
-pub use catalog::{Flaw, FlawKind, Links, Listed, list, list_folder};
+pub use catalog::{Flaw, FlawKind, Links, Listed, check_newest, list, list_folder};
 pub use checksum::{Checksum, ChecksumMismatch, Checksummed, VerifyingReader};
 pub use encryption::{Keys, Plaintext};
 pub use error::{Error, ErrorKind};

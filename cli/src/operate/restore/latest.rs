@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use jiff::Timestamp;
-use zke_backups::Listed;
+use zke_backups::{Listed, is_archive};
 
 use super::Restore;
 use crate::exit::Exit;
@@ -17,6 +17,10 @@ use crate::reach::destination::Destination;
 
 /// Makes `asked` name one archive, with its checksum and the settings of its destination.
 pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {
+    if is_archive(asked.backup()) {
+        return Err(Exit::Usage
+            .because("--latest cannot choose from one archive: name its destination, or remove --latest"));
+    }
     let (destination, own) = find(place, asked).await?;
     let mut listing = destination.list(place, &asked.claim).await?;
     let good = listing.iter().filter(|backup| backup.flaw.is_none() && !backup.is_nested());

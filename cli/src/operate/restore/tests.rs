@@ -65,7 +65,6 @@ fn an_option_of_another_kind_of_restore_is_refused() {
         "--in-place --skip-safety-backup --safety-backup-to b",
         "--in-place --of a/zk",
         "--replicas 1",
-        "--dry-run --data-dir a",
     ] {
         assert!(parse(wrong).is_none(), "{wrong}");
     }

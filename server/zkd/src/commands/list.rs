@@ -24,6 +24,9 @@ pub(super) struct Destination {
     /// The folder for archives, or s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(value_name = "DIR|URL")]
     location: Location,
+    /// Also compare the newest backup of each ensemble with its checksum
+    #[arg(long)]
+    check_newest: bool,
     #[command(flatten)]
     volume: Volume,
     #[command(flatten)]
@@ -46,7 +49,8 @@ impl List {
 impl Destination {
     pub(super) fn list(&self) -> Outcome<(Vec<Listed>, Report)> {
         let access = self.store.load()?;
-        let listing = self.volume.list(&self.location, &access)?;
+        let list = if self.check_newest { Volume::list_checked } else { Volume::list };
+        let listing = list(&self.volume, &self.location, &access)?;
         let report = Report::succeeded(format!("found {} backups in {}", listing.len(), self.location));
         Ok((listing, Report { warning: access.endpoint_warning(&self.location), ..report }))
     }

@@ -57,7 +57,7 @@ impl Prune {
         for (path, result) in paths.iter().zip(&results) {
             match result {
                 Ok(true) => eprintln!("deleted {}", path.display()),
-                Ok(false) => {}
+                Ok(false) => eprintln!("{} does not exist below {}", path.display(), self.dir),
                 Err(failure) => eprintln!("{}", failure.message),
             }
         }
@@ -73,7 +73,7 @@ impl Prune {
     }
 
     fn expired(&self) -> Outcome<Vec<PathBuf>> {
-        let listing = self.volume.list(&self.dir, &self.store.load()?)?;
+        let listing = self.volume.list_checked(&self.dir, &self.store.load()?)?;
         let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
         let mut expired = Vec::new();
         for (backup, fate) in self.retention.apply(&listing, now_ms)? {

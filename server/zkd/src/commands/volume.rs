@@ -63,6 +63,18 @@ impl Volume {
         }
     }
 
+    /// Like [`Self::list`], and checks the content of each ensemble's newest backup.
+    pub(super) fn list_checked(&self, location: &Location, access: &Access) -> Outcome<Vec<Listed>> {
+        let mut listing = self.list(location, access)?;
+        zke_backups::check_newest(&mut listing, |path| match location.join(path) {
+            url @ Location::Url(_) => url.open(access).map_err(|error| error.message),
+            Location::File(file) => {
+                Ok(Box::new(self.open_file(&file).map_err(|failure| failure.message)?) as _)
+            }
+        });
+        Ok(listing)
+    }
+
     /// Opens a file for reading.
     pub(super) fn open_file(&self, path: &Path) -> Outcome<File> {
         if self.root.is_none() {

@@ -60,4 +60,11 @@ fn flawed_files_are_reported_hide_no_backup_and_are_never_pruned() {
     assert_eq!(list("DIR").len(), 9);
     run("prune --dir DIR --keep-last 2").succeeded_without_artifact();
     assert_eq!((list("DIR").len(), file("old.zks").exists()), (8, false));
+
+    let mut rotten = fs::read(file("new.zks")).unwrap();
+    *rotten.last_mut().unwrap() ^= 1;
+    fs::write(file("new.zks"), rotten).unwrap();
+    assert_eq!(list("--check-newest DIR")[7]["flaw"]["kind"], "Damaged");
+    run("prune --dir DIR --keep-last 1").succeeded_without_artifact();
+    assert!(file("own-1a.zks").exists());
 }
