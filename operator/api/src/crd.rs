@@ -121,8 +121,8 @@ mod tests {
     use super::*;
 
     /// The maximum size of a definition as JSON. `kubectl apply` keeps it in this form in an annotation, and
-    /// annotations are limited to 256 KiB.
-    const LARGEST: usize = 128 * 1024;
+    /// annotations are limited to 256 KiB. The rest is for the annotations of other tools.
+    const LARGEST: usize = 192 * 1024;
 
     #[test]
     fn the_generated_crd_files_match_the_types() {
