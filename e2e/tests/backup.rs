@@ -58,7 +58,7 @@ fn refused(scenario: &Scenario, name: &str, restore: &Value, expected: &str) -> 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_backup_under_load_is_the_tree_at_its_zxid_and_restores_it() -> Result<()> {
-    let rules = Rules::for_ensembles(&[3, 3]);
+    let rules = Rules::for_ensembles(&[3, 3, 1]);
     let scenario = Scenario::under("backup", rules)?;
     claim(&scenario, CLAIM, "1Gi")?;
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
