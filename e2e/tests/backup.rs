@@ -18,6 +18,8 @@ const CLAIM: &str = "zk-backups";
 /// Starts a client with an ephemeral node.
 fn hold_ephemeral_node(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result<Running> {
     let log = scenario.file("alive.log");
+    // The line of an earlier run would end the wait, and the node would appear in the middle of the judged history.
+    std::fs::write(&log, "")?;
     let script = scenario.script("alive.py").arg(ensemble.service_address()?).arg("/alive");
     let client = Running(script.spawn(&log)?);
     wait_for("an ephemeral node", READY_LIMIT, || {
