@@ -912,12 +912,27 @@ spec:
                         x-kubernetes-validations:
                         - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
                           rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                      until:
+                        description: |-
+                          Restores this moment from the archived log: a time with its zone, a zxid in quotes, or latest. A named backup then
+                          only selects the destination and the ensembleID. A ZkRestore needs none: it uses the schedule with spec.log.
+                        maxLength: 64
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            until must be a time with its zone, such as 2027-01-15T08:30:00Z, a zxid such
+                            as "0x100000042", or latest. Only zke accepts relative times such as "10m ago"
+                          rule: "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|0x[0-9a-fA-F]{1,16})$')"
                     type: object
                     x-kubernetes-validations:
                     - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and latest"
                       rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.latest)].exists_one(given, given)"
                     - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
                       rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
+                    - message: "until needs the archived log, which is only stored in buckets: restore from a bucket, or remove until"
+                      rule: "!has(self.until) || !(has(self.persistentVolumeClaim) || has(self.latest) && has(self.latest.destination.persistentVolumeClaim))"
+                    - message: "with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256"
+                      rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256))"
                     - message: "the key of the latest backup is part of its destination: move encryption to latest.destination"
                       rule: "!has(self.latest) || !has(self.encryption)"
                 type: object
@@ -3056,9 +3071,9 @@ spec:
                 nullable: true
                 properties:
                   backup:
-                    description: >-
-                      The backup that was chosen for bootstrap.restore.latest. A newer one does not
-                      replace it.
+                    description: |-
+                      The backup that was chosen for bootstrap.restore.latest, or the result of the replay for until. A newer one does
+                      not replace it.
                     nullable: true
                     properties:
                       ensembleID:
@@ -3077,7 +3092,7 @@ spec:
                         description: SHA-256 checksum of the archive.
                         type: string
                       time:
-                        description: Time at which the backup was made.
+                        description: Time at which the backup was made, or the moment of the replay.
                         format: date-time
                         type: string
                       zxid:

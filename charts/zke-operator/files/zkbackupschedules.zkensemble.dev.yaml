@@ -50,6 +50,10 @@ spec:
       name: Failing
       priority: 1
       type: string
+    - jsonPath: .status.conditions[?(@.type=='LogArchived')].reason
+      name: Log
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -82,6 +86,12 @@ spec:
                   Create the first backup immediately. Can only be set when the schedule is
                   created.
                 type: boolean
+              log:
+                description: |-
+                  With `log: {}`, one pod copies every write to the destination, so that any moment can be restored. The destination
+                  must be a bucket with encryption. Only one schedule of an ensemble can do this.
+                nullable: true
+                type: object
               retention:
                 default:
                   failedHistoryLimit: 3
@@ -157,8 +167,8 @@ spec:
               suspend:
                 default: false
                 description: >-
-                  If true, no backups are created. Runs that were scheduled during the suspension
-                  are skipped.
+                  If true, no backups are created, and the log is not archived. Runs that were
+                  scheduled during the suspension are skipped.
                 type: boolean
               template:
                 description: Template for the ZkBackups that this schedule creates.
@@ -456,7 +466,7 @@ spec:
               verify:
                 description: |-
                   Regular verification of the newest successful backup. A Job with the resources of a member loads its tree, as a
-                  restore would. The condition Verified has the result.
+                  restore would, and replays the archived log. The condition Verified has the result.
                 nullable: true
                 properties:
                   interval:
@@ -659,6 +669,83 @@ spec:
                 required:
                 - backup
                 - completionTime
+                type: object
+              log:
+                description: The archive of the log. The condition LogArchived says whether it is up to date.
+                nullable: true
+                properties:
+                  chain:
+                    description: >-
+                      The unbroken part of the log that the archiver extends. Each chain needs a
+                      backup of its own.
+                    nullable: true
+                    properties:
+                      ensembleID:
+                        description: ID of the ensemble.
+                        type: string
+                      id:
+                        description: ID of the chain.
+                        type: string
+                      since:
+                        description: Time at which the operator first saw this chain.
+                        format: date-time
+                        type: string
+                      until:
+                        description: All writes of the chain up to this time are stored.
+                        format: date-time
+                        type: string
+                    required:
+                    - ensembleID
+                    - id
+                    - since
+                    - until
+                    type: object
+                  lastGap:
+                    description: >-
+                      The last interruption of the archive. Moments between two periods cannot be
+                      restored.
+                    nullable: true
+                    properties:
+                      message:
+                        description: The cause.
+                        type: string
+                      time:
+                        description: Time at which the gap was noticed.
+                        format: date-time
+                        type: string
+                    required:
+                    - message
+                    - time
+                    type: object
+                  periods:
+                    description: >-
+                      The newest periods that can be restored, the oldest first. `zke backups` lists
+                      all of them.
+                    items:
+                      description: A backup, and the log that continues it.
+                      properties:
+                        chain:
+                          description: ID of the chain.
+                          type: string
+                        ensembleID:
+                          description: ID of the ensemble in this period.
+                          type: string
+                        from:
+                          description: The first moment that can be restored.
+                          format: date-time
+                          type: string
+                        until:
+                          description: The last moment that is known to be stored.
+                          format: date-time
+                          type: string
+                      required:
+                      - chain
+                      - ensembleID
+                      - from
+                      - until
+                      type: object
+                    maxItems: 1024
+                    type: array
                 type: object
               nextScheduleTime:
                 description: Next scheduled time.
@@ -992,6 +1079,10 @@ spec:
             self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
         - message: "immediate is for new schedules, and this one has begun: create a ZkBackup to back up now"
           rule: "!self.spec.immediate || oldSelf.spec.immediate || !has(self.status) || !has(self.status.settledTime)"
+        - message: "the log is only archived to buckets: set template.destination.s3 or azure, or remove log"
+          rule: "!has(self.spec.log) || !has(self.spec.template.destination.persistentVolumeClaim)"
+        - message: "the log holds passwords of sessions and deleted data, so it must be encrypted: set template.destination.encryption"
+          rule: "!has(self.spec.log) || has(self.spec.template.destination.encryption)"
     served: true
     storage: true
     subresources:

@@ -390,7 +390,7 @@ spec:
               safetyBackup:
                 description: |-
                   The backup of the present data, made after the members have stopped serving. With backupRef, it defaults to the
-                  destination of that backup.
+                  destination of that backup, and with only until, to that of the schedule.
                 nullable: true
                 properties:
                   destination:
@@ -656,14 +656,29 @@ spec:
                   Replaces the present data without a safety backup, so the restore cannot be undone. An ensemble without a
                   majority still needs acceptDataLoss.
                 type: boolean
+              until:
+                description: |-
+                  Restores this moment from the archived log: a time with its zone, a zxid in quotes, or latest. A named backup then
+                  only selects the destination and the ensembleID. A ZkRestore needs none: it uses the schedule with spec.log.
+                maxLength: 64
+                type: string
+                x-kubernetes-validations:
+                - message: >-
+                    until must be a time with its zone, such as 2027-01-15T08:30:00Z, a zxid such
+                    as "0x100000042", or latest. Only zke accepts relative times such as "10m ago"
+                  rule: "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|0x[0-9a-fA-F]{1,16})$')"
             required:
             - ensembleRef
             type: object
             x-kubernetes-validations:
-            - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure"
-              rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+            - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure, or only until"
+              rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])"
             - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
               rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
+            - message: "until needs the archived log, which is only stored in buckets: restore from a bucket, or remove until"
+              rule: "!has(self.until) || !(has(self.persistentVolumeClaim))"
+            - message: "with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256"
+              rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256))"
           status:
             default:
               observedGeneration: -1
@@ -1060,6 +1075,323 @@ spec:
                 - Failed
                 - Rejected
                 type: string
+              replayed:
+                description: The tree at spec.until, which a Job has stored as an archive. It is chosen once.
+                nullable: true
+                properties:
+                  archive:
+                    description: An archive, with everything that a Job needs to read it.
+                    properties:
+                      destination:
+                        description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                        properties:
+                          azure:
+                            description: A container of Azure Blob Storage.
+                            nullable: true
+                            properties:
+                              account:
+                                description: Name of the storage account.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: account must have at most 24 lower-case letters and digits
+                                  rule: size(self) <= 24 && self.matches('^[a-z0-9]+$')
+                              caSecretRef:
+                                description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              container:
+                                description: Name of an existing container.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be only the name of the bucket or container, without a scheme or '/'
+                                  rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                              credentialsSecretRef:
+                                description: |-
+                                  Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of the account. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    endpoint must begin with https:// or http://, and have no user, password or
+                                    query
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                              prefix:
+                                description: Folder in the container. Defaults to its root.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                    them, and none of them . or ..
+                                  rule: >-
+                                    size(self) <= 200 &&
+                                    self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                              proxy:
+                                description: >-
+                                  URL of the HTTP proxy through which the Jobs reach the store, for example
+                                  `http://proxy.example:3128`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: proxy must begin with http:// or https://, and have no user, password or path
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                              serviceAccountName:
+                                description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - account
+                            - container
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                              rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                          encryption:
+                            description: Encryption of the archive, in the format of the program age.
+                            nullable: true
+                            properties:
+                              secretRef:
+                                description: >-
+                                  Secret whose key key.txt holds the output of age-keygen. Keep a copy outside of
+                                  the cluster.
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                            required:
+                            - secretRef
+                            type: object
+                          persistentVolumeClaim:
+                            description: >-
+                              A PersistentVolumeClaim in the same namespace. Backups that use the same claim
+                              run one at a time.
+                            nullable: true
+                            properties:
+                              claimName:
+                                description: Name of a PersistentVolumeClaim in the same namespace.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a PersistentVolumeClaim: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              subPath:
+                                description: >-
+                                  Directory on the volume. It is created if it does not exist. Defaults to the
+                                  root of the volume.
+                                maxLength: 200
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "subPath must stay within the volume: names of letters, digits, '.', '_' and '-' with '/' between them, and none of them . or .."
+                                  rule: >-
+                                    self.matches('^([A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*)?$') &&
+                                    !self.matches('(^|/)[.]{1,2}(/|$)')
+                            required:
+                            - claimName
+                            type: object
+                          s3:
+                            description: A bucket of Amazon S3, or of a service with the same protocol.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: Name of an existing bucket.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be only the name of the bucket or container, without a scheme or '/'
+                                  rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                              caSecretRef:
+                                description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              credentialsSecretRef:
+                                description: |-
+                                  Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: >-
+                                  URL of a service other than Amazon's, for example
+                                  `https://storage.googleapis.com`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    endpoint must begin with https:// or http://, and have no user, password or
+                                    query
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                              kmsKeyID:
+                                description: >-
+                                  ID or ARN of the KMS key that each write names, for a bucket whose policy
+                                  requires that.
+                                maxLength: 512
+                                type: string
+                                x-kubernetes-validations:
+                                - message: kmsKeyID must be the ID, the alias or the ARN of a key
+                                  rule: size(self) <= 512 && self.matches('^[-A-Za-z0-9_:/.]+$')
+                              prefix:
+                                description: Folder in the bucket. Defaults to its root.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                    them, and none of them . or ..
+                                  rule: >-
+                                    size(self) <= 200 &&
+                                    self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                              proxy:
+                                description: >-
+                                  URL of the HTTP proxy through which the Jobs reach the store, for example
+                                  `http://proxy.example:3128`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: proxy must begin with http:// or https://, and have no user, password or path
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                              region:
+                                description: Region of the bucket. Defaults to us-east-1.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: region must be a name such as eu-central-1
+                                  rule: size(self) <= 63 && self.matches('^[-A-Za-z0-9_]+$')
+                              serviceAccountName:
+                                description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              virtualHosted:
+                                description: >-
+                                  If true, the bucket is addressed as `BUCKET.HOST` instead of `HOST/BUCKET`.
+                                  Write the endpoint without the bucket.
+                                nullable: true
+                                type: boolean
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                              rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of persistentVolumeClaim, s3 and azure
+                          rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                      memoryBytes:
+                        description: Memory of the archive's tree, if it is known.
+                        format: int64
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      path:
+                        description: Path of the file, relative to the destination.
+                        type: string
+                      sha256:
+                        description: Expected SHA-256 checksum of the file.
+                        nullable: true
+                        type: string
+                      writer:
+                        description: The user and the groups that wrote the file.
+                        nullable: true
+                        properties:
+                          groups:
+                            description: IDs of the other groups, including the `fsGroup`.
+                            items:
+                              format: int64
+                              type: integer
+                            maxItems: 1024
+                            type: array
+                          runAsGroup:
+                            description: ID of the primary group.
+                            format: int64
+                            nullable: true
+                            type: integer
+                          runAsUser:
+                            description: ID of the user.
+                            format: int64
+                            nullable: true
+                            type: integer
+                        type: object
+                    required:
+                    - destination
+                    - path
+                    type: object
+                  ensembleID:
+                    description: ID of the ensemble at that moment.
+                    type: string
+                  time:
+                    description: The moment of the tree.
+                    format: date-time
+                    type: string
+                  zxid:
+                    description: Zxid of the last write in the tree.
+                    type: string
+                required:
+                - archive
+                - ensembleID
+                - time
+                - zxid
+                type: object
               safetyBackup:
                 description: >-
                   Name of the ZkBackup with the data from before the restore. Set after that
@@ -1136,8 +1468,9 @@ spec:
           rule: "!has(self.spec.path) || !(has(self.spec.safetyBackup) || (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss))"
         - message: "the present data is backed up before it is replaced: set safetyBackup.destination, or skipSafetyBackup"
           rule: >-
-            has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.safetyBackup)
-            || (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss) ||
+            has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.until) &&
+            !has(self.spec.s3) && !has(self.spec.azure) || has(self.spec.safetyBackup) ||
+            (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss) ||
             (has(self.spec.skipSafetyBackup) && self.spec.skipSafetyBackup)
         - message: "skipSafetyBackup omits the backup before a restore of the whole tree: remove it, or remove path and safetyBackup"
           rule: "!(has(self.spec.skipSafetyBackup) && self.spec.skipSafetyBackup) || !(has(self.spec.path) || has(self.spec.safetyBackup))"
@@ -1156,13 +1489,15 @@ spec:
             has(self.spec.azure) && self.spec.azure == oldSelf.spec.azure) &&
             has(self.spec.encryption) == has(oldSelf.spec.encryption) && (!has(oldSelf.spec.encryption) ||
             has(self.spec.encryption) && self.spec.encryption == oldSelf.spec.encryption) &&
-            has(self.spec.path) == has(oldSelf.spec.path) && (!has(oldSelf.spec.path) ||
-            has(self.spec.path) && self.spec.path == oldSelf.spec.path) && has(self.spec.overwrite) ==
-            has(oldSelf.spec.overwrite) && (!has(oldSelf.spec.overwrite) ||
-            has(self.spec.overwrite) && self.spec.overwrite == oldSelf.spec.overwrite) && has(self.spec.dryRun)
-            == has(oldSelf.spec.dryRun) && (!has(oldSelf.spec.dryRun) ||
-            has(self.spec.dryRun) && self.spec.dryRun == oldSelf.spec.dryRun) &&
-            (!has(oldSelf.spec.confirmEnsembleID) || has(self.spec.confirmEnsembleID) && self.spec.confirmEnsembleID ==
+            has(self.spec.until) == has(oldSelf.spec.until) && (!has(oldSelf.spec.until) ||
+            has(self.spec.until) && self.spec.until == oldSelf.spec.until) && has(self.spec.path) ==
+            has(oldSelf.spec.path) && (!has(oldSelf.spec.path) || has(self.spec.path) &&
+            self.spec.path == oldSelf.spec.path) && has(self.spec.overwrite) ==
+            has(oldSelf.spec.overwrite) && (!has(oldSelf.spec.overwrite) || has(self.spec.overwrite) &&
+            self.spec.overwrite == oldSelf.spec.overwrite) && has(self.spec.dryRun) ==
+            has(oldSelf.spec.dryRun) && (!has(oldSelf.spec.dryRun) || has(self.spec.dryRun) &&
+            self.spec.dryRun == oldSelf.spec.dryRun) && (!has(oldSelf.spec.confirmEnsembleID) ||
+            has(self.spec.confirmEnsembleID) && self.spec.confirmEnsembleID ==
             oldSelf.spec.confirmEnsembleID)
     served: true
     storage: true

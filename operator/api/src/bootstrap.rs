@@ -5,7 +5,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{AzureStore, Encryption, Follow, Image, Latest, S3Store, name, store};
+use crate::{AzureStore, Encryption, Follow, Image, Latest, S3Store, log_archive, name, store};
 
 /// Initial data of a new ensemble. It never overwrites volumes that were retained from an earlier ensemble.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -31,6 +31,8 @@ pub struct Bootstrap {
     validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.latest)].exists_one(given, given)")
         .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and latest"),
     validation = backup_name_rule(),
+    validation = log_archive::bucket_rule("has(self.persistentVolumeClaim) || has(self.latest) && has(self.latest.destination.persistentVolumeClaim)"),
+    validation = log_archive::checksum_rule(),
     validation = Rule::new("!has(self.latest) || !has(self.encryption)")
         .message("the key of the latest backup is part of its destination: move encryption to latest.destination"),
 )]
@@ -63,6 +65,12 @@ pub struct Restore {
     /// The key of an encrypted archive. With backupRef, it defaults to the key of that backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+
+    /// Restores this moment from the archived log: a time with its zone, a zxid in quotes, or latest. A named backup then
+    /// only selects the destination and the ensembleID. A ZkRestore needs none: it uses the schedule with spec.log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "log_archive::until_schema")]
+    pub until: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]

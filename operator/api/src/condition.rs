@@ -40,6 +40,8 @@ pub const FAILING: &str = "Failing";
 pub const DELETION_PENDING: &str = "DeletionPending";
 /// On a schedule with `spec.verify`: the tree of the last verified backup could be loaded.
 pub const VERIFIED: &str = "Verified";
+/// On a schedule with `spec.log`: the moments up to a few minutes ago can be restored.
+pub const LOG_ARCHIVED: &str = "LogArchived";
 /// On a schedule: its destination has backups that it does not manage. Absent when false.
 pub const UNMANAGED_BACKUPS: &str = "UnmanagedBackups";
 /// On a schedule: its ensemble began without data, although the destination has backups of its name. Absent when false.

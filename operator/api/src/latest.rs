@@ -63,7 +63,8 @@ pub enum OriginSource {
     Volumes,
 }
 
-/// The backup that was chosen for bootstrap.restore.latest. A newer one does not replace it.
+/// The backup that was chosen for bootstrap.restore.latest, or the result of the replay for until. A newer one does
+/// not replace it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ChosenBackup {
@@ -71,7 +72,7 @@ pub struct ChosenBackup {
     pub path: String,
     /// SHA-256 checksum of the archive.
     pub sha256: String,
-    /// Time at which the backup was made.
+    /// Time at which the backup was made, or the moment of the replay.
     pub time: Time,
     /// The backup contains all writes up to this zxid.
     pub zxid: String,

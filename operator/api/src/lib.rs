@@ -23,6 +23,7 @@ mod image;
 mod inherited;
 mod label;
 mod latest;
+mod log_archive;
 mod monitoring;
 mod name;
 mod network_policy;
@@ -67,6 +68,7 @@ pub use extra_config::is_reserved_key;
 pub use follow::{Follow, FollowLogin, FollowStatus, FollowTls};
 pub use image::{DefaultImage, Image, PullPolicy};
 pub use latest::{BackedUpEnsemble, ChosenBackup, IfNone, Latest, Origin, OriginSource};
+pub use log_archive::{Chain, Gap, LogArchive, LogStatus, Period, Replayed};
 pub use monitoring::{Monitoring, PodMonitor};
 pub use network_policy::NetworkPolicy;
 pub use policy::{

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bootstrap::backup_name_rule;
 use crate::recovery::min_wait;
-use crate::{Destination, Duration, EnsembleRef, Restore, StoredArchive, name};
+use crate::{Destination, Duration, EnsembleRef, Replayed, Restore, StoredArchive, log_archive, name};
 
 /// Replaces the data of an existing ensemble with a backup, or puts one subtree back. It runs once.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -27,7 +27,7 @@ use crate::{Destination, Duration, EnsembleRef, Restore, StoredArchive, name};
         .message("overwrite and dryRun apply only to a subtree: set path. Without path, the whole tree is replaced"),
     validation = Rule::new(format!("!has(self.spec.path) || !(has(self.spec.safetyBackup) || {})", is_true("acceptDataLoss")))
         .message("safetyBackup and acceptDataLoss apply only to the whole tree: remove them, or remove path"),
-    validation = Rule::new(format!("has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.safetyBackup) || {} || {}", is_true("acceptDataLoss"), is_true("skipSafetyBackup")))
+    validation = Rule::new(format!("has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.until) && !has(self.spec.s3) && !has(self.spec.azure) || has(self.spec.safetyBackup) || {} || {}", is_true("acceptDataLoss"), is_true("skipSafetyBackup")))
         .message("the present data is backed up before it is replaced: set safetyBackup.destination, or skipSafetyBackup"),
     validation = Rule::new(format!("!{} || !(has(self.spec.path) || has(self.spec.safetyBackup))", is_true("skipSafetyBackup")))
         .message("skipSafetyBackup omits the backup before a restore of the whole tree: remove it, or remove path and safetyBackup"),
@@ -48,9 +48,11 @@ use crate::{Destination, Duration, EnsembleRef, Restore, StoredArchive, name};
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)")
-        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure"),
+    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])")
+        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure, or only until"),
     validation = backup_name_rule(),
+    validation = log_archive::bucket_rule("has(self.persistentVolumeClaim)"),
+    validation = log_archive::checksum_rule(),
 )]
 pub struct ZkRestoreSpec {
     pub ensemble_ref: EnsembleRef,
@@ -99,7 +101,7 @@ pub struct ZkRestoreSpec {
 }
 
 /// The backup of the present data, made after the members have stopped serving. With backupRef, it defaults to the
-/// destination of that backup.
+/// destination of that backup, and with only until, to that of the schedule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SafetyBackup {
     pub destination: Destination,
@@ -116,6 +118,9 @@ pub struct ZkRestoreStatus {
     /// Summary of the state, for display only. Automation should use the conditions.
     #[serde(default)]
     pub phase: RestorePhase,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replayed: Option<Replayed>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked: Option<CheckedArchive>,
@@ -248,6 +253,7 @@ fn fixed_fields_are_unchanged() -> String {
         "s3",
         "azure",
         "encryption",
+        "until",
         "path",
         "overwrite",
         "dryRun",

@@ -6,7 +6,10 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::deadline_seconds;
-use crate::{BackupSource, DeletionPolicy, Destination, Duration, EnsembleRef, RetentionPolicy, duration};
+use crate::{
+    BackupSource, DeletionPolicy, Destination, Duration, EnsembleRef, LogArchive, LogStatus, RetentionPolicy,
+    duration,
+};
 
 pub(crate) const CRON: &str =
     "self.matches('^ *(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|[^ @]+( +[^ ]+){4}) *$')";
@@ -29,6 +32,10 @@ pub(crate) const IS_CRON: &str = "schedule must have five fields, as in \"0 3 * 
         .message("metadata.name becomes part of its backups' names: use at most 40 lower-case letters, digits and '-'"),
     validation = Rule::new("!self.spec.immediate || oldSelf.spec.immediate || !has(self.status) || !has(self.status.settledTime)")
         .message("immediate is for new schedules, and this one has begun: create a ZkBackup to back up now"),
+    validation = Rule::new("!has(self.spec.log) || !has(self.spec.template.destination.persistentVolumeClaim)")
+        .message("the log is only archived to buckets: set template.destination.s3 or azure, or remove log"),
+    validation = Rule::new("!has(self.spec.log) || has(self.spec.template.destination.encryption)")
+        .message("the log holds passwords of sessions and deleted data, so it must be encrypted: set template.destination.encryption"),
     printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule"),
     printcolumn(name = "Suspend", type_ = "boolean", json_path = ".spec.suspend"),
     printcolumn(name = "Active", type_ = "string", json_path = ".status.active.name"),
@@ -43,7 +50,8 @@ pub(crate) const IS_CRON: &str = "schedule must have five fields, as in \"0 3 * 
         type_ = "string",
         json_path = ".status.conditions[?(@.type=='Failing')].message",
         priority = 1
-    )
+    ),
+    printcolumn(name = "Log", type_ = "string", json_path = ".status.conditions[?(@.type=='LogArchived')].reason", priority = 1)
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ZkBackupScheduleSpec {
@@ -61,7 +69,7 @@ pub struct ZkBackupScheduleSpec {
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: String,
 
-    /// If true, no backups are created. Runs that were scheduled during the suspension are skipped.
+    /// If true, no backups are created, and the log is not archived. Runs that were scheduled during the suspension are skipped.
     #[serde(default)]
     pub suspend: bool,
 
@@ -82,10 +90,13 @@ pub struct ZkBackupScheduleSpec {
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<Verify>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<LogArchive>,
 }
 
 /// Regular verification of the newest successful backup. A Job with the resources of a member loads its tree, as a
-/// restore would. The condition Verified has the result.
+/// restore would, and replays the archived log. The condition Verified has the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Verify {
     /// Time from the end of one verification to the start of the next. At least 10s.
@@ -246,6 +257,9 @@ pub struct ZkBackupScheduleStatus {
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destination: Option<Survey>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<LogStatus>,
 
     /// The present settings for the retention, and up to seven earlier ones. A backup is deleted
     /// only if none of them keeps it. Remove this field to apply a change at once.
