@@ -13,6 +13,7 @@ pub(crate) mod administration;
 pub(crate) mod capture;
 mod first_start;
 mod follow;
+pub(crate) mod log_reading;
 pub(crate) mod restoration;
 pub(crate) mod service;
 pub(crate) mod start;

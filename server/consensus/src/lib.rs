@@ -42,6 +42,7 @@ pub use admin_error::AdminError;
 pub use handle::MemberHandle;
 pub use handle::administration::Progress;
 pub use handle::capture::{BUSY_WITH_ARCHIVE, Capture};
+pub use handle::log_reading::SealedLog;
 pub use handle::restoration::{
     OldSessions, Restoration, import_offline, load_archive, restore_offline, stage_recovery,
 };

@@ -123,7 +123,8 @@ pub(crate) async fn run<R: AsyncRuntime>(
         // A tree that is larger than the kept log takes long to load, so a restarted member misses many entries. To send
         // it a snapshot instead would take more time.
         let by_number = snapshot.filter(|_| tree_bytes < limits.kept).and_then(|snapshot| {
-            last_surplus_entry(snapshot, log_room.purged_index(), core.options.keep_entries)
+            let unarchived = log_room.unarchived_entries(snapshot, core.clock.boot_ms());
+            last_surplus_entry(snapshot, log_room.purged_index(), core.options.keep_entries.max(unarchived))
         });
         // Raft ignores an index that is already scheduled. It replaces this one by the index of its snapshot.
         let again = (postponed_checks > STALLED_CHECKS_MAX).then_some(u64::MAX);

@@ -9,7 +9,7 @@ use crate::archive::{self, ArchiveReader};
 use crate::blocks::{BlockWriter, TRAILER_BYTES};
 use crate::codec::{Fields, take_log_id};
 use crate::snapshot::{SnapshotFingerprint, SnapshotMeta, SnapshotStore, VerifiedSnapshot};
-use crate::{LogId, SimDisk, snapshot};
+use crate::{LogId, SimDisk, chunk, snapshot};
 
 pub use crate::log::hostile::records;
 
@@ -29,6 +29,23 @@ pub fn archive(bytes: &[u8]) {
         let mut read = Vec::new();
         archive.read_to_end(&mut read).expect("its checksums are right");
         assert_eq!(read, content);
+    }
+}
+
+/// Reads the input as a chunk, and as header and content of a chunk with correct checksums.
+///
+/// # Panics
+/// If a chunk that is accepted is not written as the same bytes.
+pub fn chunk(bytes: &[u8]) {
+    // Damage is a normal error here.
+    let _ = chunk::read(&mut &*bytes, 0);
+    let (header, content) = parts(bytes);
+    let mut file = chunk::FORMAT.header(header);
+    append_blocks(&mut file, content);
+    if let Ok((header, entries)) = chunk::read(&mut file.as_slice(), 0) {
+        let mut written = Vec::new();
+        chunk::write(&mut written, &header, &chunk::encode_entries(&entries)).expect("memory is written");
+        assert_eq!(written, file);
     }
 }
 
@@ -126,6 +143,7 @@ mod tests {
         #[test]
         fn any_bytes(bytes in vec(any::<u8>(), 0..400)) {
             archive(&bytes);
+            chunk(&bytes);
             snapshot(&bytes);
             partial(&bytes);
             records(&bytes);
@@ -139,6 +157,23 @@ mod tests {
             let bytes = [&[header.len() as u8][..], &header, &content].concat();
             archive(&bytes);
             snapshot(&bytes);
+        }
+
+        /// Uses indexes at both ends of their range, and small terms, so that many seals fit.
+        #[test]
+        fn plausible_chunks(
+            first in -2..2i64,
+            seal in proptest::option::of(vec(-1..2i64, 5)),
+            entries in vec((0..4u8, 0..2u64, vec(any::<u8>(), 0..2)), 0..4),
+        ) {
+            let mut header = [&first.to_le_bytes()[..], &[seal.is_some().into()]].concat();
+            header.extend(seal.iter().flatten().flat_map(|number| number.to_le_bytes()));
+            let mut bytes = [&[header.len() as u8][..], &header].concat();
+            for (kind, term, payload) in entries {
+                let len = (payload.len() as u32).to_le_bytes();
+                bytes.extend([&[kind][..], &term.to_le_bytes(), &len, &payload].concat());
+            }
+            chunk(&bytes);
         }
 
         /// Kinds and payloads of records, most of them plausible.

@@ -17,6 +17,7 @@
 
 pub mod archive;
 mod blocks;
+pub mod chunk;
 mod codec;
 pub mod disk;
 mod error;

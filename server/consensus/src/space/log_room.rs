@@ -5,12 +5,14 @@
 //! therefore not given to Raft: a leader tells members to send their proposals again later, and a follower
 //! lets its leader wait.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use openraft::impls::EntryPayload;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use zke_storage::log::SEGMENT_OVERHEAD_BYTES;
-use zke_storage::{Disk, LogId, LogReader, Reserve, StorageError};
+use zke_storage::{Disk, Entry, LogId, LogReader, Reserve, StorageError};
 
 use crate::space::volume_budget::Shares;
 use crate::types::RaftEntry;
@@ -19,6 +21,8 @@ use crate::types::codec;
 /// The files of the log, on any kind of disk.
 trait Files: Send + Sync {
     fn filling(&self) -> FillLevel;
+    /// See [`LogReader::entries`].
+    fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError>;
     /// See [`LogReader::last`].
     fn last(&self) -> Option<LogId>;
     /// See [`LogReader::purged`].
@@ -42,6 +46,10 @@ impl<D: Disk> Files for DiskFiles<D> {
         let next_bytes = if log.has_next_segment() { reserve.segment_bytes() } else { 0 };
         let segment_bytes_max = reserve.room_bytes().max(next_bytes);
         FillLevel { bytes: log.bytes(), lacks_room: reserve.lacks_room(), segment_bytes_max }
+    }
+
+    fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+        self.log.entries(range, max_bytes)
     }
 
     fn last(&self) -> Option<LogId> {
@@ -102,6 +110,8 @@ pub(crate) struct LogRoom {
     reclaimed_upto: AtomicU64,
     /// Notified by each call of [`LogRoom::reclaim`].
     reclaim: Notify,
+    /// The arguments of the last call of [`LogRoom::keep_from`].
+    kept: Mutex<(u64, u64)>,
 }
 
 impl LogRoom {
@@ -115,6 +125,7 @@ impl LogRoom {
             stretched_bytes: AtomicU64::new(0),
             reclaimed_upto: AtomicU64::new(0),
             reclaim: Notify::new(),
+            kept: Mutex::default(),
         }
     }
 
@@ -207,6 +218,22 @@ impl LogRoom {
                 return;
             }
         }
+    }
+
+    /// See [`LogReader::entries`].
+    pub(crate) fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+        self.files.entries(range, max_bytes)
+    }
+
+    /// Records that the archiver needs the entries from `index` on. This holds until the boot clock shows `until_ms`.
+    pub(crate) fn keep_from(&self, index: u64, until_ms: u64) {
+        *self.kept.lock() = (index, until_ms);
+    }
+
+    /// The number of entries up to `last` that the archiver needs.
+    pub(crate) fn unarchived_entries(&self, last: u64, now_ms: u64) -> u64 {
+        let (first, until_ms) = *self.kept.lock();
+        if now_ms < until_ms { (last + 1).saturating_sub(first) } else { 0 }
     }
 
     /// Whether entries wait for room.
