@@ -5,10 +5,10 @@ set -e
 case "$1" in
 remove | 0)
     if [ -d /run/systemd/system ]; then
-        systemctl stop zkd-backup.timer zkd-backup.service zkd.service
+        systemctl stop zkd-archive-log.service zkd-backup.timer zkd-backup.service zkd.service
     fi
     if command -v systemctl >/dev/null; then
-        systemctl disable zkd-backup.timer zkd.service || true
+        systemctl disable zkd-archive-log.service zkd-backup.timer zkd.service || true
     fi
     ;;
 esac

@@ -60,6 +60,8 @@ pub enum Method {
     SetAside,
     Recover,
     Snapshot,
+    ReadLog,
+    ReportLogArchive,
     Restore,
     RestoreSubtree,
     CloseConnections,
@@ -83,7 +85,7 @@ impl StreamKind {
 }
 
 impl Method {
-    pub const ALL: [Method; 19] = [
+    pub const ALL: [Method; 21] = [
         Method::Status,
         Method::LeaderStatus,
         Method::Bootstrap,
@@ -97,6 +99,8 @@ impl Method {
         Method::SetAside,
         Method::Recover,
         Method::Snapshot,
+        Method::ReadLog,
+        Method::ReportLogArchive,
         Method::Restore,
         Method::RestoreSubtree,
         Method::CloseConnections,
@@ -129,7 +133,7 @@ impl Role {
     pub fn may_call(self, method: Method) -> bool {
         let allowed: &[Role] = match method {
             Method::Status => &[Role::Operator, Role::Backup, Role::Restore],
-            Method::Snapshot => &[Role::Backup],
+            Method::Snapshot | Method::ReadLog | Method::ReportLogArchive => &[Role::Backup],
             Method::Restore | Method::RestoreSubtree => &[Role::Restore],
             Method::Inspect | Method::Restart | Method::Follow => &[],
             Method::LeaderStatus

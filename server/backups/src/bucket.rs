@@ -2,17 +2,17 @@
 
 mod client;
 mod failure;
+mod listing;
 pub(crate) mod parts;
 
-use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf as _, Bytes};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStoreExt as _};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use self::client::Client;
@@ -122,34 +122,30 @@ impl Bucket {
         self.call("write", key, async |path| self.client().put(path, bytes.to_vec().into()).await).map(drop)
     }
 
+    /// Like [`Bucket::put`], without a copy of the bytes. It adds a checksum if Object Lock requires one.
+    pub fn put_large(&self, key: &str, bytes: &Bytes) -> Result<(), Error> {
+        let put = || {
+            self.call("write", key, async |path| self.client().put(path, bytes.clone().into()).await)
+                .map(drop)
+        };
+        match put() {
+            Err(refusal) if refusal.kind == ErrorKind::IoFailed && self.add_checksums()? => put(),
+            written => written,
+        }
+    }
+
     /// Deletes an object, if it exists.
     pub fn delete(&self, key: &str) -> Result<(), Error> {
         if_found(self.call("delete", key, async |path| self.client().delete(path).await)).map(drop)
     }
 
-    /// Returns the objects with the selected keys, at any depth below `folder`.
-    pub fn objects(
-        &self,
-        folder: &str,
-        select: impl Fn(&str) -> bool,
-    ) -> Result<BTreeMap<String, Stored>, Error> {
-        let describe = |object: ObjectMeta| {
-            let stored =
-                Stored { size_bytes: object.size, modified_ms: object.last_modified.timestamp_millis() };
-            (String::from(object.location), stored)
-        };
-        let objects: BTreeMap<_, _> = self.call("list", folder, async |path| {
-            let all = self.client().list(Some(path)).map_ok(describe);
-            all.try_filter(|(key, _)| std::future::ready(select(key))).take(FILES_MAX + 1).try_collect().await
-        })?;
-        if objects.len() > FILES_MAX {
-            let message = format!(
-                "{} has more than {FILES_MAX} files of backups: use a longer prefix",
-                self.url.with_key(folder)
-            );
-            return Err(Error::new(ErrorKind::InvalidRequest, message));
-        }
-        Ok(objects)
+    /// Deletes many objects, and stops at the first failure.
+    pub fn delete_all(&self, keys: impl Iterator<Item = String>) -> Result<(), Error> {
+        let requests = stream::iter(keys).map(|key| async move {
+            if_found(self.request("delete", &key, async |path| self.client().delete(path).await).await)
+                .map(drop)
+        });
+        self.runtime.block_on(requests.buffered(REQUESTS_AT_A_TIME).try_collect())
     }
 
     fn client(&self) -> &dyn Client {

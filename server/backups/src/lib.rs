@@ -12,6 +12,7 @@ mod error;
 mod folder;
 mod latest;
 mod location;
+pub mod log;
 mod manifest;
 mod retention;
 mod upload;

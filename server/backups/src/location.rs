@@ -11,6 +11,9 @@ use crate::encryption::Keys;
 use crate::error::{Error, ErrorKind};
 
 const ENCRYPTED_SUFFIX: &str = ".age";
+/// The folder of the log archive at a destination, and the end of the names of its chunks.
+pub(crate) const LOG_FOLDER: &str = "zke-log";
+pub(crate) const CHUNK_SUFFIX: &str = ".zkl.age";
 
 /// An archive, or a folder of archives.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,6 +146,11 @@ pub fn is_archive(path: &str) -> bool {
 /// Whether a name is the id of an ensemble, and thus that of its folder at a destination.
 pub fn is_ensemble_folder(name: &str) -> bool {
     name.len() == 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
+/// Whether a path ends with the folder of a log archive.
+pub(crate) fn is_log_folder(path: &str) -> bool {
+    path.rsplit('/').next() == Some(LOG_FOLDER)
 }
 
 /// Whether an [`archive_name`] is that of an encrypted backup.

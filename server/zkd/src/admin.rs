@@ -5,12 +5,14 @@
 
 mod archives;
 mod front;
+mod log_archive;
 mod reset;
 mod socket;
 mod subtree;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::Context;
 use axum::extract::{self, State};
@@ -186,6 +188,7 @@ impl Service {
         let voter_set =
             |set: &Vec<MemberId>| api::VoterSet { member_ids: set.iter().map(|id| id.0).collect() };
         let follow = daemon.clients.member.follow().map(|follow| report::status(&follow, Paths::Hidden));
+        let log_archive = daemon.log_archive.lock().get(Instant::now());
         api::StatusResponse {
             disk_state: disk_state.into(),
             disk_detail: String::new(),
@@ -209,6 +212,7 @@ impl Service {
             low_on_space: status.low_on_space,
             short_of: short_of.into(),
             follow: follow.and_then(|follow| serde_json::to_string(&follow).ok()).unwrap_or_default(),
+            log_archive,
             history_conflict: status.history_conflict,
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),
@@ -494,6 +498,23 @@ impl Admin for Service {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let member = self.member(&request, Method::Snapshot)?;
         archives::snapshot(member, &self.data_dir).await.map(Response::new)
+    }
+
+    async fn read_log(
+        &self,
+        request: Request<api::ReadLogRequest>,
+    ) -> Result<Response<api::ReadLogResponse>, Status> {
+        let member = self.member(&request, Method::ReadLog)?;
+        log_archive::read(member, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn report_log_archive(
+        &self,
+        request: Request<api::LogArchive>,
+    ) -> Result<Response<api::ReportLogArchiveResponse>, Status> {
+        let front = self.front(&request, Method::ReportLogArchive)?;
+        log_archive::report(&front.daemon, request.into_inner());
+        Ok(Response::new(api::ReportLogArchiveResponse {}))
     }
 
     async fn restore(

@@ -3,6 +3,7 @@
 //! `check`, `inspect` and `status` print their result. Each other command prints one sentence to stderr and, for a Job,
 //! writes one JSON object to the file that `--report` names. The exit code is 0 or 1. It is safe to run a command twice.
 
+mod archive_log;
 mod backup;
 mod blank_member;
 mod check;
@@ -47,6 +48,8 @@ pub use report::{Artifact, Failure, Reason, Report};
 pub enum Command {
     /// Write the data of an ensemble to an archive
     Backup(backup::Backup),
+    /// Copy the log of an ensemble to the destination of its backups, continuously, so that any moment can be restored
+    ArchiveLog(archive_log::ArchiveLog),
     /// Read an archive, or the data directory of an Apache ZooKeeper server, from end to end
     Verify(verify::Verify),
     /// Find the latest backup of a ZkEnsemble in a folder or a bucket
@@ -93,6 +96,7 @@ pub struct ReportTo {
 pub fn run(command: Command) -> ExitCode {
     let (report_to, outcome) = match command {
         Command::Backup(backup) => (backup.report.clone(), backup.run()),
+        Command::ArchiveLog(archive) => (archive.report.clone(), archive.run()),
         Command::Verify(asked) => (asked.report.clone(), asked.run()),
         Command::Latest(latest) => (latest.report.clone(), latest.run()),
         Command::Restore(restore) => (restore.report.clone(), restore.run()),

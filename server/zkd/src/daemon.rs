@@ -4,6 +4,7 @@ pub(crate) mod briefing;
 pub mod cached_stats;
 pub(crate) mod history_note;
 pub(crate) mod insight;
+mod log_archive;
 pub(crate) mod recent;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use zke_tree::Term;
 
 use self::cached_stats::CachedStats;
 use self::insight::Insight;
+use self::log_archive::LastReport;
 use crate::access::Access;
 use crate::config::{Config, Listen, Live};
 use crate::files::followed_files::FollowedFiles;
@@ -52,6 +54,7 @@ pub struct Daemon {
     render_queue: WorkLimiter,
     pub findings: CachedStats,
     pub(crate) insight: Insight,
+    pub(crate) log_archive: Mutex<LastReport>,
     /// Notified when an administrator asks for a restart.
     pub(crate) restart: Notify,
     /// ZooKeeper's trace mask: kept and shown for tools that set it. `RUST_LOG` selects what is logged here.
@@ -87,6 +90,7 @@ impl Daemon {
             render_queue: WorkLimiter::for_pages(),
             findings: CachedStats::default(),
             insight: Insight::default(),
+            log_archive: Mutex::default(),
             restart: Notify::new(),
             trace_mask: AtomicI64::new(TRACE_MASK),
             leading: Mutex::default(),

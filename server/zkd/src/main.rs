@@ -27,7 +27,12 @@ fn main() -> anyhow::Result<ExitCode> {
     let (serve, command) = (line.serve(), line.command);
     match command {
         None => serve_with(|| run(&serve)),
-        Some(Action::Once(command)) => Ok(commands::run(*command)),
+        Some(Action::Once(command)) => {
+            if matches!(*command, commands::Command::ArchiveLog(_)) {
+                use_small_pages();
+            }
+            Ok(commands::run(*command))
+        }
         Some(Action::Dev(options)) => Ok(report(dev::run(&options))),
         Some(Action::DevMember(member)) => serve_with(|| run_dev_member(&member)),
         Some(Action::DevDirectory { parent }) => Ok(report(dev::directory::own(&parent))),

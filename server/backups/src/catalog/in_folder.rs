@@ -14,7 +14,7 @@ use crate::archive::Archive;
 use crate::bucket::{FILES_MAX, Stored};
 use crate::error::{Error, ErrorKind, if_found};
 use crate::folder::manifest_name;
-use crate::location::{is_archive, is_ensemble_folder};
+use crate::location::{LOG_FOLDER, is_archive, is_ensemble_folder};
 use crate::manifest::Manifest;
 
 /// Maximum depth of folders. Each level holds a file descriptor, and a `subPath` has at most 100 names.
@@ -76,7 +76,7 @@ impl Search<'_> {
                 break;
             }
             // Only root can read lost+found.
-            if matches!(&*name, "." | ".." | "lost+found") {
+            if matches!(&*name, "." | ".." | "lost+found" | LOG_FOLDER) {
                 continue;
             }
             let stat = match statat(&folder, entry.file_name(), AtFlags::SYMLINK_NOFOLLOW) {

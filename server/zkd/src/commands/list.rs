@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 
 use clap::Args;
 use serde_json::json;
+use zke_backups::log::{Period, list_periods};
 use zke_backups::{Listed, Location, StoreArgs};
 
 use super::ReportTo;
@@ -14,6 +15,9 @@ use super::volume::Volume;
 pub struct List {
     #[command(flatten)]
     destination: Destination,
+    /// Print the periods that the log archive can restore, instead of the backups
+    #[arg(long)]
+    periods: bool,
     #[command(flatten)]
     pub(super) report: ReportTo,
 }
@@ -36,6 +40,16 @@ pub(super) struct Destination {
 impl List {
     pub(super) fn run(&self) -> Outcome<Report> {
         let (listing, report) = self.destination.list()?;
+        if self.periods {
+            let (location, periods) = (&self.destination.location, self.destination.periods(&listing)?);
+            let printed =
+                periods.iter().try_for_each(|period| writeln!(io::stdout(), "{}", period.to_json()));
+            printed.map_err(|error| Failure::io("print the list", &error))?;
+            return Ok(Report {
+                message: format!("found {} periods in {location}", periods.len()),
+                ..report
+            });
+        }
         for (number, backup) in (1..).zip(&listing) {
             let mut line = json!(backup);
             // Kubernetes drops the beginning of a long log. The numbers show that.
@@ -47,6 +61,13 @@ impl List {
 }
 
 impl Destination {
+    pub(super) fn periods(&self, listing: &[Listed]) -> Outcome<Vec<Period>> {
+        if !self.volume.may_have_log(&self.location) {
+            return Ok(Vec::new());
+        }
+        Ok(list_periods(&self.location, &self.store.load()?, listing)?)
+    }
+
     pub(super) fn list(&self) -> Outcome<(Vec<Listed>, Report)> {
         let access = self.store.load()?;
         let list = if self.check_newest { Volume::list_checked } else { Volume::list };

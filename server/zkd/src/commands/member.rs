@@ -54,9 +54,16 @@ impl MemberTarget {
     /// # Errors
     /// `MemberSilent` if there is no answer for half a minute, or if a different member answers.
     pub async fn open(&self) -> Outcome<AdminClient<Channel>> {
+        self.open_within(DIAL_DEADLINE).await
+    }
+
+    /// Like [`MemberTarget::open`], with another time limit for retries.
+    pub async fn open_within(&self, deadline: Duration) -> Outcome<AdminClient<Channel>> {
         match (&self.socket()?, &self.member, &self.address, &self.tls_dir) {
             (Some(socket), ..) => open_socket(socket).await,
-            (None, Some(member), Some(address), Some(tls_dir)) => open_tls(member, address, tls_dir).await,
+            (None, Some(member), Some(address), Some(tls_dir)) => {
+                open_tls(member, address, tls_dir, deadline).await
+            }
             _ => Err(Failure::new(
                 Reason::InvalidRequest,
                 "name the member with --config, with --socket DIR/admin.sock, or with --member, --address and --tls-dir",
@@ -83,7 +90,12 @@ async fn open_socket(socket: &Path) -> Outcome<AdminClient<Channel>> {
     local_socket::connect(socket).await.map(AdminClient::new).map_err(silent)
 }
 
-async fn open_tls(member: &str, address: &str, tls_dir: &Path) -> Outcome<AdminClient<Channel>> {
+async fn open_tls(
+    member: &str,
+    address: &str,
+    tls_dir: &Path,
+    deadline: Duration,
+) -> Outcome<AdminClient<Channel>> {
     let read = |name: &str| {
         let path = tls_dir.join(name);
         std::fs::read(&path).map_err(|error| Failure::io(format_args!("read {}", path.display()), &error))
@@ -94,7 +106,7 @@ async fn open_tls(member: &str, address: &str, tls_dir: &Path) -> Outcome<AdminC
     loop {
         match tls::connect(address, member, &identity).await {
             Ok(channel) => return Ok(AdminClient::new(channel)),
-            Err(TlsError::Connect { .. }) if begun.elapsed() < DIAL_DEADLINE => sleep(DIAL_INTERVAL).await,
+            Err(TlsError::Connect { .. }) if begun.elapsed() < deadline => sleep(DIAL_INTERVAL).await,
             Err(error) => return Err(Failure::new(Reason::MemberSilent, chain(&error))),
         }
     }
@@ -130,7 +142,9 @@ fn refused(status: &Status) -> Box<Failure> {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => Reason::MemberSilent,
         _ => Reason::MemberRefused,
     };
-    Failure::new(reason, format!("the member answered: {}", status.message()))
+    let is_unknown = status.code() == Code::Unimplemented && status.message().is_empty();
+    let message = if is_unknown { "unknown method: update zkd" } else { status.message() };
+    Failure::new(reason, format!("the member answered: {message}"))
 }
 
 /// Starts two threads: while one works on files, the other serves the connection.

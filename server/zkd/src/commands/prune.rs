@@ -1,7 +1,7 @@
 //! `zkd prune`: deletes archives with their manifests, by their paths or by their age and count.
 //!
-//! Deletes nothing except finished and unfinished archives below the folder that was named. An archive that cannot be
-//! deleted does not stop the deletion of the others.
+//! Deletes nothing except finished and unfinished archives below the folder that was named, and the chunks of the log
+//! archive that no remaining backup needs. An archive that cannot be deleted does not stop the deletion of the others.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -11,6 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Args;
 use rustix::fs::{AtFlags, unlinkat};
 use rustix::io::Errno;
+use zke_backups::log::{Pruned, Pruning, prune_log};
 use zke_backups::{Fate, Location, Retention, StoreArgs, delete_each, is_archive, manifest_name};
 
 use super::ReportTo;
@@ -48,10 +49,9 @@ impl Prune {
         if self.dry_run {
             // A reader that stopped early, such as head, is not an error.
             let _ = paths.iter().try_for_each(|path| writeln!(io::stdout(), "{}", path.display()));
-            return Ok(Report::succeeded(format!(
-                "would delete {} archives; nothing was changed",
-                paths.len()
-            )));
+            let (chunks, warning) = self.prune_log(paths.iter());
+            let message = format!("would delete {} archives{chunks}; nothing was changed", paths.len());
+            return Ok(Report { warning, ..Report::succeeded(message) });
         }
         let results = if paths.is_empty() { Vec::new() } else { self.delete(&paths)? };
         for (path, result) in paths.iter().zip(&results) {
@@ -63,8 +63,13 @@ impl Prune {
         }
         let [removed, gone] =
             [true, false].map(|existed| results.iter().filter(|it| **it == Ok(existed)).count());
+        let deleted = paths.iter().zip(&results).filter(|(_, result)| **result == Ok(true));
+        let (chunks, warning) = self.prune_log(deleted.map(|(path, _)| path));
         match results.into_iter().find_map(Result::err) {
-            None => Ok(Report::succeeded(format!("deleted {removed} archives; {gone} did not exist"))),
+            None => {
+                let message = format!("deleted {removed} archives{chunks}; {gone} did not exist");
+                Ok(Report { warning, ..Report::succeeded(message) })
+            }
             Some(first) => Err(Failure::new(
                 first.reason,
                 format!("deleted {removed} of {} archives: {}", paths.len(), first.message),
@@ -84,6 +89,22 @@ impl Prune {
             }
         }
         Ok(expired)
+    }
+
+    /// Deletes unneeded chunks. Returns words for the report, or a warning: chunks can be locked for longer than their
+    /// backup, and the next run deletes them.
+    fn prune_log<'a>(&self, deleted: impl Iterator<Item = &'a PathBuf>) -> (String, Option<String>) {
+        let deleted: Vec<_> = deleted.map(|path| path.to_string_lossy().into_owned()).collect();
+        let rules = self.paths.is_empty().then_some(&self.retention);
+        if !self.volume.may_have_log(&self.dir) || deleted.is_empty() && rules.is_none() {
+            return Default::default();
+        }
+        let pruning = Pruning { deleted: &deleted, rules, dry_run: self.dry_run };
+        match self.store.load().and_then(|access| prune_log(&self.dir, &access, pruning)) {
+            Ok(Pruned { chunks: 0, .. }) => Default::default(),
+            Ok(Pruned { chunks, .. }) => (format!(" and {chunks} chunks of the log"), None),
+            Err(error) => (String::new(), Some(format!("old chunks of the log may remain: {error}"))),
+        }
     }
 
     /// Returns for each path whether it existed.

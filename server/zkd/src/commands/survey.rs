@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use serde_json::{Value, json};
+use zke_backups::log::Period;
 use zke_backups::{FlawKind, Listed, Purpose};
 
 use super::ReportTo;
@@ -14,6 +15,8 @@ use super::report::{Outcome, Report};
 
 /// The number of paths in a report: enough to recognize the backups in a message.
 const PATHS_MAX: usize = 3;
+/// The number of periods in a report. They take about half of it.
+const PERIODS_MAX: usize = 8;
 
 #[derive(Debug, Clone, Args)]
 pub struct Survey {
@@ -45,6 +48,8 @@ pub struct Findings {
     unreadable: u64,
     earlier: u64,
     newest_earlier: Option<String>,
+    /// The newest periods of the log archive, for `status.log`.
+    periods: Vec<Value>,
 }
 
 impl Survey {
@@ -70,6 +75,10 @@ impl Survey {
                 found.add_unmanaged(backup, &self.of);
             }
         }
+        let mut periods = self.destination.periods(&listing)?;
+        periods.retain(|period| period.is_of(&self.of));
+        found.periods =
+            periods[periods.len().saturating_sub(PERIODS_MAX)..].iter().map(Period::to_json).collect();
         Ok(Report { survey: Some(Box::new(found)), ..report })
     }
 }
@@ -85,20 +94,27 @@ impl Findings {
         }
     }
 
-    /// Removes the least important path, to shorten a report.
+    /// Removes the least important path, or else the oldest period, to shorten a report.
     pub(super) fn pop_path(&mut self) -> Option<String> {
-        self.newest_unmanaged.pop().or_else(|| self.newest_earlier.take())
+        self.newest_unmanaged
+            .pop()
+            .or_else(|| self.newest_earlier.take())
+            .or_else(|| (!self.periods.is_empty()).then(|| self.periods.remove(0).to_string()))
     }
 
     pub(super) fn to_json(&self) -> Value {
-        json!({
-            "unmanaged": self.unmanaged,
-            "unmanagedBytes": self.unmanaged_bytes,
-            "newestUnmanaged": self.newest_unmanaged,
-            "ofOtherEnsembles": self.of_other_ensembles,
-            "unreadable": self.unreadable,
-            "earlier": self.earlier,
-            "newestEarlier": self.newest_earlier,
-        })
+        let mut found = json!({
+                    "unmanaged": self.unmanaged,
+                    "unmanagedBytes": self.unmanaged_bytes,
+                    "newestUnmanaged": self.newest_unmanaged,
+                    "ofOtherEnsembles": self.of_other_ensembles,
+                    "unreadable": self.unreadable,
+                    "earlier": self.earlier,
+                    "newestEarlier": self.newest_earlier,
+        });
+        if !self.periods.is_empty() {
+            found["periods"] = json!(self.periods);
+        }
+        found
     }
 }

@@ -75,6 +75,11 @@ impl Volume {
         Ok(listing)
     }
 
+    /// Whether a destination can have a log archive. On a volume that others can write to, it has none.
+    pub(super) fn may_have_log(&self, location: &Location) -> bool {
+        matches!(location, Location::Url(_)) || self.root.is_none()
+    }
+
     /// Opens a file for reading.
     pub(super) fn open_file(&self, path: &Path) -> Outcome<File> {
         if self.root.is_none() {

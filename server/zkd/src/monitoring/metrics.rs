@@ -5,6 +5,8 @@
 mod follow;
 mod limits;
 
+use std::time::Instant;
+
 use prometheus::TextEncoder;
 use prometheus::proto::{
     Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType, Quantile, Summary,
@@ -37,6 +39,7 @@ pub fn text(
     families.limits(daemon, status);
     daemon.clients.member.follow().iter().for_each(|follow| families.follow(follow));
     families.sessions_ended(stats);
+    families.log_archive(daemon);
     // The operator has its own metrics for backups.
     if !matches!(daemon.config.ensemble, Ensemble::Managed(_)) {
         let seconds = last_backup::seconds(&daemon.config.data_dir).unwrap_or(0);
@@ -183,6 +186,15 @@ impl Families {
         });
         let help = "Time from request to reply, in seconds";
         self.push("zkd_request_duration_seconds", help, MetricType::HISTOGRAM, latencies.into());
+    }
+
+    fn log_archive(&mut self, daemon: &Daemon) {
+        let report = daemon.log_archive.lock().get(Instant::now()).unwrap_or_default();
+        let help = "Time before which every write is in the log archive, or 0";
+        self.gauge("zkd_log_archive_complete_timestamp_seconds", help, report.complete_ms as f64 / 1e3);
+        let gap_ms = if report.gap_from_ms == 0 { 0 } else { report.began_ms };
+        let help = "Time at which the log archive began again after a gap, or 0";
+        self.gauge("zkd_log_archive_gap_timestamp_seconds", help, gap_ms as f64 / 1e3);
     }
 
     fn sessions_ended(&mut self, stats: &Stats) {

@@ -379,6 +379,8 @@ async fn call(client: &mut AdminClient<tonic::transport::Channel>, method: Metho
         Method::Follow => client.follow(api::FollowMessage::default()).await.map(drop),
         Method::Restart => client.restart(api::RestartRequest::default()).await.map(drop),
         Method::Snapshot => client.snapshot(api::SnapshotRequest {}).await.map(drop),
+        Method::ReadLog => client.read_log(api::ReadLogRequest::default()).await.map(drop),
+        Method::ReportLogArchive => client.report_log_archive(api::LogArchive::default()).await.map(drop),
         Method::RestoreSubtree => client.restore_subtree(tokio_stream::empty()).await.map(drop),
         Method::Restore => client.restore(tokio_stream::empty()).await.map(drop),
     }

@@ -1,0 +1,24 @@
+//! The log archive: the applied entries of ensembles, in encrypted chunks beside their backups.
+//!
+//! A chain is the log of one history of one ensemble. Its chunks are never changed, and may overlap. Their names say
+//! enough to continue a chain, to show its periods and to delete its old part, so only reading needs a secret key.
+//! `docs/reference/log-archive.md` explains the terms.
+
+mod chain;
+mod directory;
+mod name;
+mod pending;
+mod periods;
+mod pruning;
+mod reader;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use chain::{Chain, Chunk, Foundation};
+pub use name::{ChainId, ChunkName, Position};
+pub use pending::{EncryptedChunk, Page, Pending};
+pub use periods::{Base, Period, list_periods, periods};
+pub use pruning::{Pruned, Pruning, prune_log};
+pub use reader::{ChainReader, Record};
+pub use store::LogStore;
