@@ -30,6 +30,10 @@ pub enum ErrorKind {
     NewerFormat,
     /// A listing does not show which backup is the latest.
     LatestUnclear,
+    /// The archived log does not lead to the requested moment.
+    NotCovered,
+    /// A replayed tree differs from the one that the ensemble had.
+    DigestMismatch,
     /// Another process writes the same backup.
     InUse,
     NoSpace,

@@ -60,6 +60,7 @@ fn objection(entry: &Listed) -> Option<&str> {
         // Another cluster may use that folder for an ensemble of the same name.
         _ if entry.is_nested() => "it is in a folder below the destination",
         (Purpose::Safety, _) => "it is a safety backup",
+        (Purpose::Replay, _) => "it is the result of a replay",
         (Purpose::Regular, Some(flaw)) => &flaw.message,
         (Purpose::Regular, None) if entry.ensemble.is_none() => "it does not name its ensemble",
         (Purpose::Regular, None) => return None,

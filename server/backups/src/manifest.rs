@@ -31,6 +31,18 @@ pub struct Artifact {
     /// The memory that the tree used in the member. It is known if `znodes` is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed: Option<Box<Replayed>>,
+}
+
+/// The moment in the result of a replay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Replayed {
+    /// The requested [`Moment`](crate::Moment).
+    pub until: String,
+    /// A time at which the ensemble had this tree.
+    pub time_ms: i64,
 }
 
 /// The reason why a backup was made.
@@ -42,6 +54,9 @@ pub enum Purpose {
     /// The data of a member whose history conflicts with the leader's.
     #[value(skip)]
     LostWrites,
+    /// The tree of a past moment. It may end inside a log entry, so no replay can begin with it.
+    #[value(skip)]
+    Replay,
     /// A purpose of a newer version.
     #[serde(other)]
     #[value(skip)]
@@ -56,6 +71,7 @@ pub struct Details {
     pub purpose: Option<Purpose>,
     pub znodes: Option<u64>,
     pub memory_bytes: Option<u64>,
+    pub replayed: Option<Box<Replayed>>,
 }
 
 /// The record that an archive was read back. An archive without it is not a backup.
@@ -89,6 +105,7 @@ impl From<&Verified> for Artifact {
             server_version: header.server_version.clone(),
             znodes: None,
             memory_bytes: None,
+            replayed: None,
         }
     }
 }
@@ -101,10 +118,11 @@ impl Manifest {
 
     /// Describes the archive with the name `file` in the folder of its ensemble.
     pub fn new(verified: &Verified, file: &str, details: Details) -> Manifest {
-        let (header, Details { ensemble, purpose, znodes, memory_bytes }) = (&verified.header, details);
+        let (header, Details { ensemble, purpose, znodes, memory_bytes, replayed }) =
+            (&verified.header, details);
         let path = format!("{}/{file}", header.ensemble);
         Manifest {
-            artifact: Artifact { path, znodes, memory_bytes, ..verified.into() },
+            artifact: Artifact { path, znodes, memory_bytes, replayed, ..verified.into() },
             created_ms: header.created_ms,
             ensemble: ensemble.or_else(|| ensemble_in(header)),
             purpose,

@@ -11,6 +11,9 @@ use crate::catalog::Listed;
 use crate::error::{Error, ErrorKind};
 use crate::manifest::Purpose;
 
+/// The time for which the result of a replay is kept: its restore may wait for consent over a weekend.
+const REPLAY_KEPT_MS: i64 = 72 * 3_600_000;
+
 // No doc comment: clap would show it as the description of the command.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Retention {
@@ -70,11 +73,14 @@ impl Retention {
                 *count += u32::from(is_regular);
                 let is_last_of_id = is_regular && ids.insert(&backup.ensemble_id);
                 match backup.purpose {
+                    Purpose::Replay if age_ms <= REPLAY_KEPT_MS => {
+                        protected("it is the result of a recent replay")
+                    }
                     _ if self.keeps(newer, age_ms) => Fate::Kept,
                     _ if newer == 0 => protected("its ensemble has no newer backup"),
                     _ if self.include_protected => Fate::Expired,
                     _ if is_last_of_id => protected("it is the last backup of its ensemble id"),
-                    Purpose::Regular => Fate::Expired,
+                    Purpose::Regular | Purpose::Replay => Fate::Expired,
                     Purpose::Safety => protected("it is a safety backup"),
                     Purpose::LostWrites => protected("it holds lost writes"),
                     Purpose::Unknown => protected("a newer version has made it for a special purpose"),
@@ -84,6 +90,16 @@ impl Retention {
         }
         fates.reverse();
         Ok(fates)
+    }
+
+    /// Returns the paths of the results of replays that no restore needs any more, for the ensemble with this id.
+    pub fn expired_replays(listing: &[Listed], id: &str, now_ms: i64) -> Vec<String> {
+        let owner = listing.iter().find(|backup| backup.is_of(id)).and_then(Listed::owner).unwrap_or(id);
+        let rules = Retention { keep_last: Some(1), of: Some(owner.to_owned()), ..Retention::default() };
+        let fates = rules.apply(listing, now_ms).unwrap_or_default().into_iter();
+        let expired =
+            fates.filter(|(backup, fate)| backup.purpose == Purpose::Replay && *fate == Fate::Expired);
+        expired.map(|(backup, _)| backup.path.clone()).collect()
     }
 
     fn keeps(&self, newer: u32, age_ms: i64) -> bool {
@@ -182,6 +198,17 @@ mod tests {
             expired(Retention { include_protected: true, ..keep(Some(1), None) }, &listing),
             Some(vec![1, 2, 3, 4])
         );
+    }
+
+    #[test]
+    fn the_result_of_a_replay_displaces_nothing_and_expires_after_three_days() {
+        let replay = |time| Listed { purpose: Purpose::Replay, ..backup(time, "a/zk", 1) };
+        let listing = [replay(-REPLAY_KEPT_MS), replay(1), backup(2, "a/zk", 1), replay(3)];
+        assert_eq!(expired(keep(Some(1), None), &listing), Some(vec![-REPLAY_KEPT_MS]));
+        let listing =
+            [&listing[..], &[backup(4, "a/zk", 2), backup(5, "a/zk", 2), backup(6, "b/zk", 3)]].concat();
+        assert_eq!(Retention::expired_replays(&listing, "2", 10), [&*listing[0].path]);
+        assert!(Retention::expired_replays(&listing, "3", 10).is_empty());
     }
 
     #[test]

@@ -33,6 +33,13 @@ impl DigestAlgorithm {
         NAMES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, it)| Self(it))
     }
 
+    /// Whether `digest` is that of `bytes` with one of the algorithms.
+    pub fn any_yields(bytes: &[u8], digest: &[u8]) -> bool {
+        NAMES
+            .into_iter()
+            .any(|(_, it)| it.output_len() == digest.len() && Self(it).digest(bytes).as_ref() == digest)
+    }
+
     pub fn digest(self, bytes: &[u8]) -> impl AsRef<[u8]> {
         digest::digest(self.0, bytes)
     }

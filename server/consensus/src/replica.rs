@@ -18,9 +18,7 @@ use openraft::AsyncRuntime;
 use openraft::impls::EntryPayload;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::Notify;
-use zke_tree::{
-    Age, Applied, Command, CorruptProposal, LogIndex, Origin, Proposal, State, Term, expect_apply_level,
-};
+use zke_tree::{Age, Applied, CorruptProposal, LogIndex, Origin, Proposal, State, Term, expect_apply_level};
 use zke_wire::SessionId;
 
 use self::age_clock::AgeClock;
@@ -256,7 +254,7 @@ impl Replica {
         let committed: Committed = committed.into();
         let (entry, proposal) = (&committed.entry, committed.proposal().map_err(io::Error::other)?);
         if let Some(proposal) = proposal {
-            self.expect_levels(proposal)?;
+            proposal.expect_levels(self.newest_apply_level).map_err(io::Error::other)?;
         }
         let index = LogIndex(entry.log_id.index);
         let mut state = self.state.write();
@@ -288,15 +286,6 @@ impl Replica {
         self.observer.unlocked();
         self.applied_more.notify_waiters();
         Ok(())
-    }
-
-    /// Checks the whole proposal before any part of it is applied, because the commands after a rise of the apply level
-    /// already use the new level.
-    fn expect_levels(&self, proposal: &Proposal) -> io::Result<()> {
-        proposal.commands.iter().try_for_each(|command| match command {
-            Command::RaiseApplyLevel { to } => self.expect_level(*to),
-            _ => Ok(()),
-        })
     }
 
     /// Returns an error if this member does not support the level, and therefore cannot continue.

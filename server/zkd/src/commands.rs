@@ -18,6 +18,7 @@ mod member;
 mod prune;
 mod reach;
 mod recover;
+mod replay;
 mod report;
 mod restore;
 mod source;
@@ -54,6 +55,8 @@ pub enum Command {
     Verify(verify::Verify),
     /// Find the latest backup of a ZkEnsemble in a folder or a bucket
     Latest(latest::Latest),
+    /// Write the tree of a past moment to an archive, from a backup and the archived log
+    Replay(replay::Replay),
     /// Begin a new ensemble with the data of an archive, or put one subtree back into a running ensemble
     Restore(restore::Restore),
     /// Begin a new ensemble with the data directory or a snapshot of an Apache ZooKeeper server. Its clients keep their sessions
@@ -99,6 +102,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::ArchiveLog(archive) => (archive.report.clone(), archive.run()),
         Command::Verify(asked) => (asked.report.clone(), asked.run()),
         Command::Latest(latest) => (latest.report.clone(), latest.run()),
+        Command::Replay(replay) => (replay.report.clone(), replay.run()),
         Command::Restore(restore) => (restore.report.clone(), restore.run()),
         Command::Import(import) => (import.report.clone(), import.run()),
         Command::Export(export) => (export.report.clone(), export.run()),

@@ -7,6 +7,7 @@ use crate::codec::{BufMutExt, Malformed, Reader};
 use crate::entries::age::{Age, Now};
 use crate::entries::command::Command;
 use crate::entries::ids::{MemberId, Origin};
+use crate::entries::level::{ApplyLevelTooNew, expect_apply_level};
 
 /// The newest version of the encoding, which has the time, the settings and the age. The version is the first byte of a
 /// proposal, and determines the fields that the leader sets.
@@ -76,6 +77,18 @@ impl Proposal {
         write_stamp(&mut out, now, settings);
         out.put_slice(rest);
         Ok(out.freeze())
+    }
+
+    /// Checks that a program which supports apply levels up to `newest` may apply all commands. Call it before the first
+    /// is applied, because those after a rise already use the new level.
+    ///
+    /// # Errors
+    /// If a command raises the level above `newest`.
+    pub fn expect_levels(&self, newest: u32) -> Result<(), ApplyLevelTooNew> {
+        self.commands.iter().try_for_each(|command| match command {
+            Command::RaiseApplyLevel { to } => expect_apply_level(*to, newest),
+            _ => Ok(()),
+        })
     }
 
     fn read(from: &mut Reader) -> Result<Proposal, Malformed> {

@@ -52,6 +52,11 @@ impl Session {
         }
     }
 
+    /// The identities of the connection that owns the session. Empty before its first write.
+    pub fn identities(&self) -> Arc<[Id]> {
+        self.identities.clone().unwrap_or_default()
+    }
+
     pub fn num_ephemerals(&self) -> usize {
         self.ephemerals.len()
     }

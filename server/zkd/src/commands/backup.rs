@@ -70,13 +70,7 @@ pub struct Backup {
 
 impl Backup {
     pub(super) fn run(&self) -> Outcome<Report> {
-        if !is_name(&self.name) {
-            let message = format!(
-                "{:?} is not a valid name for an archive: use letters, digits, '-', '_' and '.'",
-                self.name
-            );
-            return Err(Failure::new(Reason::InvalidRequest, message));
-        }
+        expect_name(&self.name)?;
         let spec = self.spec.clone().filter(|spec| !spec.is_empty());
         if spec
             .as_ref()
@@ -156,6 +150,7 @@ impl Backup {
             purpose: self.lost_writes.then_some(Purpose::LostWrites).or(self.purpose),
             znodes: stream.znodes,
             memory_bytes: stream.memory_bytes,
+            replayed: None,
         }
     }
 
@@ -242,7 +237,7 @@ fn forget_cached(folder: &File, name: &str) {
 fn forget_cached(_folder: &File, _name: &str) {}
 
 /// Opens or creates the folder of an ensemble in `dir`, and deletes its old unfinished files. Also returns its handle.
-fn open_folder(volume: &Volume, dir: &Path, ensemble: &str) -> Outcome<(Folder<RealDisk>, File)> {
+pub(super) fn open_folder(volume: &Volume, dir: &Path, ensemble: &str) -> Outcome<(Folder<RealDisk>, File)> {
     let parent = volume.open_folder(dir, IfMissing::Create)?;
     let handle = open_below(&parent, dir, Path::new(ensemble), IfMissing::Create)?;
     let path = dir.join(ensemble);
@@ -269,6 +264,15 @@ fn sweep(disk: &RealDisk, folder: &File) {
             }
         }
     }
+}
+
+pub(super) fn expect_name(name: &str) -> Outcome<()> {
+    if is_name(name) {
+        return Ok(());
+    }
+    let message =
+        format!("{name:?} is not a valid name for an archive: use letters, digits, '-', '_' and '.'");
+    Err(Failure::new(Reason::InvalidRequest, message))
 }
 
 fn is_name(name: &str) -> bool {

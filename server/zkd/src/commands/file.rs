@@ -18,7 +18,7 @@ pub struct Input {
     #[command(flatten)]
     volume: Volume,
     #[command(flatten)]
-    store: StoreArgs,
+    pub(super) store: StoreArgs,
 }
 
 impl Input {

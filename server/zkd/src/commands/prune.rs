@@ -65,6 +65,11 @@ impl Prune {
             [true, false].map(|existed| results.iter().filter(|it| **it == Ok(existed)).count());
         let deleted = paths.iter().zip(&results).filter(|(_, result)| **result == Ok(true));
         let (chunks, warning) = self.prune_log(deleted.map(|(path, _)| path));
+        if removed > 0
+            && let Err(error) = self.prune_replays()
+        {
+            eprintln!("old results of replays may remain: {error}");
+        }
         match results.into_iter().find_map(Result::err) {
             None => {
                 let message = format!("deleted {removed} archives{chunks}; {gone} did not exist");
@@ -79,9 +84,8 @@ impl Prune {
 
     fn expired(&self) -> Outcome<Vec<PathBuf>> {
         let listing = self.volume.list_checked(&self.dir, &self.store.load()?)?;
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
         let mut expired = Vec::new();
-        for (backup, fate) in self.retention.apply(&listing, now_ms)? {
+        for (backup, fate) in self.retention.apply(&listing, now_ms())? {
             match fate {
                 Fate::Kept => {}
                 Fate::Protected(reason) => eprintln!("keeping {}: {reason}", backup.path),
@@ -107,6 +111,20 @@ impl Prune {
         }
     }
 
+    /// Deletes old results of replays along with a named backup in a bucket. No ZkBackup owns them, so the operator never
+    /// names them.
+    fn prune_replays(&self) -> Result<(), zke_backups::Error> {
+        let id = self.paths.first().and_then(|path| path.parent()?.to_str());
+        let (Location::Url(prefix), Some(id)) = (&self.dir, id) else { return Ok(()) };
+        let access = self.store.load()?;
+        let paths = Retention::expired_replays(&zke_backups::list(&self.dir, &access)?, id, now_ms());
+        for (path, result) in paths.iter().zip(delete_each(prefix, &paths, &access)?) {
+            result?;
+            eprintln!("deleted {path}, the result of an old replay");
+        }
+        Ok(())
+    }
+
     /// Returns for each path whether it existed.
     fn delete(&self, paths: &[PathBuf]) -> Outcome<Vec<Outcome<bool>>> {
         Ok(match &self.dir {
@@ -123,6 +141,10 @@ impl Prune {
             }
         })
     }
+}
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
 fn check(path: &Path) -> Outcome<()> {

@@ -31,6 +31,10 @@ pub enum Reason {
     NewerFormat,
     /// A listing does not show which backup is the latest.
     LatestUnclear,
+    /// The archived log does not lead to the requested moment.
+    NotCovered,
+    /// A replayed tree differs from the one that the ensemble had.
+    DigestMismatch,
     /// The tree does not fit into the memory of a member.
     MemoryTooSmall,
     NotFound,
@@ -75,6 +79,8 @@ impl From<ErrorKind> for Reason {
             ErrorKind::ChecksumMismatch => Reason::ChecksumMismatch,
             ErrorKind::NewerFormat => Reason::NewerFormat,
             ErrorKind::LatestUnclear => Reason::LatestUnclear,
+            ErrorKind::NotCovered => Reason::NotCovered,
+            ErrorKind::DigestMismatch => Reason::DigestMismatch,
             ErrorKind::InUse => Reason::InUse,
             ErrorKind::NoSpace => Reason::NoSpace,
             ErrorKind::IoFailed => Reason::IoFailed,
@@ -92,6 +98,8 @@ pub struct Report {
     pub zookeeper: Option<ZooKeeper>,
     /// The result of the search for the latest backup.
     pub latest: Option<Value>,
+    /// The moment that a replay has reached.
+    pub replay: Option<Value>,
     /// The smallest free space with which a member accepts the archive.
     pub volume_bytes_min: Option<u64>,
     /// The memory of the tree. It is an estimate unless the tree was loaded.
@@ -171,6 +179,7 @@ impl Report {
             artifact: None,
             zookeeper: None,
             latest: None,
+            replay: None,
             volume_bytes_min: None,
             memory_bytes: None,
             loaded: None,
@@ -228,6 +237,9 @@ impl Report {
         }
         if let Some(latest) = &self.latest {
             report["latest"] = latest.clone();
+        }
+        if let Some(replay) = &self.replay {
+            report["replay"] = replay.clone();
         }
         if let Some(bytes) = self.volume_bytes_min {
             report["volumeBytesMin"] = bytes.into();

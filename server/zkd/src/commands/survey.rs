@@ -58,6 +58,7 @@ impl Survey {
         let managed: BTreeSet<&str> = self.managed.iter().map(String::as_str).collect();
         let counts = |backup: &&Listed| {
             !backup.is_nested()
+                && backup.purpose != Purpose::Replay
                 && backup.created_ms <= self.until_ms
                 && backup.flaw_kind() != Some(FlawKind::Unfinished)
         };

@@ -1,5 +1,6 @@
 //! `zkd verify`: checks whether an archive can be restored, or the files of ZooKeeper can be imported. It writes nothing.
 
+use std::fmt::Display;
 use std::io::{self, Read as _, Write as _};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -12,7 +13,7 @@ use zke_wire::Zxid;
 
 use super::file::Input;
 use super::report::{Failure, Loaded, Outcome, Reason, Report};
-use super::{ReportTo, import, source};
+use super::{ReportTo, import, replay, source};
 
 #[derive(Debug, Clone, Args)]
 pub struct Verify {
@@ -25,6 +26,10 @@ pub struct Verify {
     /// With --load: fail if a server with this memory limit could not run with the tree
     #[arg(long, value_name = "BYTES", env = "ZKD_VERIFY_MEMORY_LIMIT", requires = "load")]
     memory_limit: Option<u64>,
+    /// Also replay the archived log from the previous backup to its end, and check its digests. This needs as much
+    /// memory as a server
+    #[arg(long, env = "ZKD_VERIFY_REPLAY", requires = "file")]
+    replay: bool,
     /// Print the spec of the ZkEnsemble, if the archive has recorded it
     #[arg(long, requires = "file")]
     print_spec: bool,
@@ -48,6 +53,9 @@ impl Verify {
     pub(super) fn run(&self) -> Outcome<Report> {
         let configured = self.config.as_deref().map(source::Source::of_config).transpose()?;
         match (&self.file, self.from.as_ref().or(configured.as_ref())) {
+            (Some(file), _) if self.replay => {
+                replay::verify(file, &self.input.store.load()?, self.verify(file)?)
+            }
             (Some(file), _) => self.verify(file),
             (None, Some(from)) => import::verify(from, self.accept_loss),
             (None, None) => {
@@ -66,15 +74,7 @@ impl Verify {
                 measure(archive).map(|(tree_bytes, memory_bytes)| (tree_bytes, memory_bytes, None))
             }
         })?;
-        if let Some(limit_bytes) = self.memory_limit.filter(|limit| !memory_holds(*limit, memory_bytes)) {
-            let message = format!(
-                "the tree of {file} takes {} MiB, and does not fit a member with {} MiB: raise the memory limit of the members to {}Mi or more",
-                memory_bytes >> 20,
-                limit_bytes >> 20,
-                memory_limit_for(memory_bytes).div_ceil(1 << 20)
-            );
-            return Err(Failure::new(Reason::MemoryTooSmall, message));
-        }
+        expect_memory(file, memory_bytes, self.memory_limit)?;
         let duration = begun.elapsed();
         if let Some(spec) = verified.header.spec.as_ref().filter(|_| self.print_spec) {
             writeln!(io::stdout(), "{}", spec.replace('\n', " ").trim())
@@ -94,6 +94,20 @@ impl Verify {
             ..Report::succeeded(message)
         })
     }
+}
+
+/// Fails if a member with this memory limit could not run with a tree.
+pub(super) fn expect_memory(source: &dyn Display, memory_bytes: u64, limit: Option<u64>) -> Outcome<()> {
+    if let Some(limit_bytes) = limit.filter(|limit| !memory_holds(*limit, memory_bytes)) {
+        let message = format!(
+            "the tree of {source} takes {} MiB, and does not fit a member with {} MiB: raise the memory limit of the members to {}Mi or more",
+            memory_bytes >> 20,
+            limit_bytes >> 20,
+            memory_limit_for(memory_bytes).div_ceil(1 << 20)
+        );
+        return Err(Failure::new(Reason::MemoryTooSmall, message));
+    }
+    Ok(())
 }
 
 /// Builds the state with which a restored ensemble begins.

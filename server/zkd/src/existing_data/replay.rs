@@ -4,9 +4,7 @@ use std::fmt;
 use std::io::{self, Read as _};
 
 use zke_storage::{Disk, Identity, LogId, LogInspection, Payload, SnapshotStore, StorageError};
-use zke_tree::{
-    Command, LogIndex, Proposal, SnapshotReader, State, Term, expect_apply_level, newest_apply_level,
-};
+use zke_tree::{LogIndex, Proposal, SnapshotReader, State, Term, newest_apply_level};
 
 /// Entries are read from the log in pieces of this size.
 const ENTRIES_BYTES: usize = 4 << 20;
@@ -64,11 +62,7 @@ pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> 
                 let unreadable =
                     |problem: &dyn fmt::Display| InspectError::Entry { index, problem: problem.to_string() };
                 let proposal = Proposal::decode(bytes).map_err(|error| unreadable(&error))?;
-                for command in &proposal.commands {
-                    if let Command::RaiseApplyLevel { to } = command {
-                        expect_apply_level(*to, newest_apply_level()).map_err(|error| unreadable(&error))?;
-                    }
-                }
+                proposal.expect_levels(newest_apply_level()).map_err(|error| unreadable(&error))?;
                 state.apply(&proposal, &mut |_, _| {});
             }
         }
