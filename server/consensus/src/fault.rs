@@ -2,7 +2,7 @@
 //! program.
 
 use openraft::impls::EntryPayload;
-use zke_storage::{Disk, Log, LogId, StorageError};
+use zke_storage::{Disk, Entry, Log, LogId, Payload, StorageError};
 use zke_tree::Applied;
 use zke_tree::fault::{asked, is_on};
 
@@ -50,6 +50,12 @@ pub(crate) fn to_apply(mut entries: Vec<RaftEntry>) -> Vec<RaftEntry> {
     {
         std::mem::swap(first, second);
     }
+    entries
+}
+
+/// `blank-not-archived`: the archiver gets no blank entries.
+pub(crate) fn to_archive(mut entries: Vec<Entry>) -> Vec<Entry> {
+    entries.retain(|entry| entry.payload != Payload::Blank || !is_on("blank-not-archived"));
     entries
 }
 

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 23] = [
+pub const MUTANTS: [&str; 25] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -57,6 +57,8 @@ pub const MUTANTS: [&str; 23] = [
     "too-old-for-its-client",
     "batch-restored-twice",
     "own-epoch-while-following",
+    "blank-not-archived",
+    "uncommitted-archived",
 ];
 
 /// Whether this mutant is enabled in this process.

@@ -1,13 +1,14 @@
 //! The ordered record of a simulation. It has the observations of clients and members for the checker, and the actions
 //! of the harness for debugging.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use openraft_rt_sim::SimInstant;
 use parking_lot::Mutex;
 use zke_check::event::Event;
 use zke_consensus::runtime::clock::Instant;
+use zke_wire::Zxid;
 
 /// One event of the record.
 #[derive(Debug, Clone, PartialEq)]
@@ -25,12 +26,18 @@ pub struct Chronicle {
     start: SimInstant,
     lines: Mutex<Vec<Line>>,
     kinds: Mutex<BTreeSet<&'static str>>,
+    digests: Mutex<BTreeMap<Zxid, u64>>,
 }
 
 impl Chronicle {
     /// Starts a record at the current virtual time.
     pub fn begin() -> Chronicle {
-        Chronicle { start: SimInstant::now(), lines: Mutex::default(), kinds: Mutex::default() }
+        Chronicle {
+            start: SimInstant::now(),
+            lines: Mutex::default(),
+            kinds: Mutex::default(),
+            digests: Mutex::default(),
+        }
     }
 
     /// Microseconds of virtual time since the start of the record.
@@ -51,6 +58,15 @@ impl Chronicle {
         if self.kinds.lock().insert(kind) {
             self.lines.lock().push(Line::FirstApplied(kind));
         }
+    }
+
+    pub(crate) fn reached(&self, zxid: Zxid, digest: u64) {
+        self.digests.lock().entry(zxid).or_insert(digest);
+    }
+
+    /// The digest of the state after the first command with each zxid.
+    pub fn digests(&self) -> BTreeMap<Zxid, u64> {
+        self.digests.lock().clone()
     }
 
     pub fn take(&self) -> Vec<Line> {

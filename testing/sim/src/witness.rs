@@ -36,6 +36,7 @@ impl Observer for Witness {
         };
         self.chronicle.note(format!("member {member} applied {who} {sequence} at {zxid}: {command}"));
         kinds::of(applied).into_iter().for_each(|kind| self.chronicle.applied(kind));
+        self.chronicle.reached(zxid, state.digest());
         self.hub.applied(state, applied, own);
     }
 

@@ -34,8 +34,12 @@ impl SealedLog {
     /// purged.
     pub fn entries(&self, from: u64, max_bytes: usize) -> Result<Option<Vec<Entry>>, StorageError> {
         let end = self.seal.last.index + 1;
+        #[cfg(feature = "fault")]
+        let end = end + u64::from(zke_tree::fault::is_on("uncommitted-archived") && from < end);
         let entries = self.log.entries(from..end, max_bytes)?;
         let is_complete = from >= end || entries.first().is_some_and(|entry| entry.id.index == from);
+        #[cfg(feature = "fault")]
+        let entries = crate::fault::to_archive(entries);
         Ok(is_complete.then_some(entries))
     }
 

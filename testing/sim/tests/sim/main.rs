@@ -22,6 +22,7 @@ mod log_size;
 mod mutants;
 mod points;
 mod random;
+mod replay;
 mod short_intervals;
 mod simulation;
 mod slow_disks;

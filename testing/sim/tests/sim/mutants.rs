@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 23] = [
+const FINDS: [Find; 25] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "EQ", 4).and_by("EQ", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -92,6 +92,8 @@ const FINDS: [Find; 23] = [
     find("too-old-for-its-client", "SEQ", 1),
     find("batch-restored-twice", "MODEL", 1).within(Scenario::Subtree),
     find("own-epoch-while-following", "MODEL", 1).within(Scenario::Follow),
+    find_by_script("blank-not-archived", "MODEL", "replays_to_random_zxids_equal_the_recorded_trees"),
+    find_by_script("uncommitted-archived", "MODEL", "replays_to_random_zxids_equal_the_recorded_trees"),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

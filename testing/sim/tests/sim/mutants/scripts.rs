@@ -324,3 +324,8 @@ fn the_acl_size_limit_is_enforced_on_every_member() {
         assert!(entries <= ACL_MAX_ENTRIES, "COST: a list of 50 entries has {entries} where it is stored");
     });
 }
+
+#[test]
+fn replays_to_random_zxids_equal_the_recorded_trees() {
+    (0..6).for_each(crate::replay::run);
+}
