@@ -75,8 +75,10 @@ pub enum Command {
     /// Save a consistent copy of all data, while clients continue
     Backup(backup::Backup),
     /// List the backups in a bucket, on a claim or in a directory, or the ZkBackups, the oldest first
+    ///
+    /// If the log is archived, it also lists the periods within which any moment can be restored.
     Backups(backups::Backups),
-    /// Restore a backup: into a new ensemble, in place, or only one subtree
+    /// Restore a backup or a past moment: into a new ensemble, in place, or only one subtree
     Restore(Box<restore::Restore>),
     /// Delete old backups in a bucket, on a claim or in a directory, by their age and count
     ///

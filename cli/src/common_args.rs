@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use jiff::{SignedDuration, Span, SpanRelativeTo};
+use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
+use zke_backups::Moment;
+use zke_wire::Zxid;
 
 #[derive(Args)]
 pub struct EnsembleName {
@@ -19,9 +21,53 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
     parsed.ok_or("write a number and a unit, for example 500ms, 30s, 10m, 2h or 1d12h")
 }
 
+/// Parses a [`Moment`], and the two forms that only this program has: `10m ago`, and `before` a zxid or a time.
+pub fn moment(text: &str) -> Result<Moment, String> {
+    let text = text.trim();
+    if let Some(age) = text.strip_suffix("ago") {
+        let time = Timestamp::now().checked_sub(duration(age.trim_end())?);
+        return time
+            .map(|time| Moment::Time(time.as_millisecond()))
+            .map_err(|_| "that is too long ago".into());
+    }
+    let parse =
+        |text: &str| text.parse().map_err(|error| format!("{error}. '10m ago' and 'before ZXID' also work"));
+    match text.strip_prefix("before ").map(parse).transpose()? {
+        // Each change raises the zxid by one, also the first of an epoch.
+        Some(Moment::Zxid(Zxid(zxid @ 1..))) => Ok(Moment::Zxid(Zxid(zxid - 1))),
+        Some(Moment::Time(time_ms)) => Ok(Moment::Time(time_ms - 1)),
+        Some(_) => Err("write the zxid or the time of a change after 'before'".into()),
+        None => parse(text),
+    }
+}
+
+/// Like [`moment`], and takes an age without `ago`, as kubectl does.
+pub fn since(text: &str) -> Result<Moment, String> {
+    // A time of day such as 14:05:00 is a valid duration too.
+    if duration(text).is_ok() && !text.contains(':') { moment(&format!("{text} ago")) } else { moment(text) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_relative_moment_becomes_a_fixed_one() {
+        assert_eq!(moment("before 0x200000001"), moment("0x200000000"));
+        let before_ms = Timestamp::now().as_millisecond();
+        for parsed in [moment("10m ago"), moment("10 minutes ago"), since("10m"), since("10m ago")] {
+            let now = before_ms..=Timestamp::now().as_millisecond();
+            assert!(
+                matches!(parsed, Ok(Moment::Time(time_ms)) if now.contains(&(time_ms + 600_000))),
+                "{parsed:?}"
+            );
+        }
+        for bad in
+            ["14:05:00", "ago", "-1h ago", "before latest", "before 0x0", "2027-01-31 14:05", "7000000d ago"]
+        {
+            assert!(since(bad).is_err(), "{bad}");
+        }
+    }
 
     #[test]
     fn a_day_has_24_hours() {

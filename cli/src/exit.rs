@@ -47,7 +47,7 @@ impl Exit {
     /// Returns the code for a reason in a report of `zkd`. The kinds of errors in `zke_backups` have the same names.
     pub fn of_reason(reason: &str) -> Self {
         match reason {
-            "NotFound" | "BucketNotFound" | "PathNotFound" => Self::NotFound,
+            "NotFound" | "BucketNotFound" | "PathNotFound" | "NotCovered" => Self::NotFound,
             "AccessDenied" | "WrongKey" | "QuotaExceeded" => Self::Denied,
             "MemberSilent" | "StoreUnreachable" => Self::Unavailable,
             "DiskNotBlank" => Self::Conflict,

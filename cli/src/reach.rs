@@ -6,6 +6,7 @@ pub mod claim;
 pub mod cluster;
 mod credential_plugin;
 pub mod destination;
+pub mod log;
 pub mod login;
 pub mod member;
 mod proxy;

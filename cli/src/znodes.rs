@@ -9,6 +9,7 @@ mod changes;
 mod create;
 mod diff;
 mod document;
+mod history;
 mod quota;
 mod read;
 mod saved;
@@ -44,8 +45,10 @@ pub enum Command {
     Tree(read::Tree),
     /// Find the largest subtrees
     Du(read::Du),
-    /// List the znodes that are missing, added or changed since a backup
+    /// List the znodes that are missing, added or changed since a backup or a past moment
     Diff(diff::Diff),
+    /// List who changed a znode and when, from the archived log
+    History(history::History),
     /// Print the changes of a znode as they happen
     Watch(watch::Watch),
     /// Create a znode, also a sequential, ephemeral, container or TTL node
@@ -81,6 +84,7 @@ pub async fn run(place: &ConnectOptions, command: Command, format: Format) -> Re
         Command::Tree(asked) => asked.run(place, format).await,
         Command::Du(asked) => asked.run(place, format).await,
         Command::Diff(asked) => asked.run(&target.await?, format).await,
+        Command::History(asked) => asked.run(place, format).await,
         Command::Watch(asked) => asked.run(&target.await?, format).await,
         Command::Create(asked) => asked.run(&target.await?, format).await,
         Command::Set(asked) => asked.run(&target.await?, format).await,

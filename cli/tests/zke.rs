@@ -5,6 +5,7 @@ mod clients;
 mod cluster;
 mod credential_plugin;
 mod jobs;
+mod moments;
 mod proxy;
 mod released;
 mod secrets;

@@ -16,6 +16,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("in_place", &["restore"]),
     ("latest", &["restore"]),
     ("leader", &["move-leader"]),
+    ("log", &["history"]),
     ("new_ensemble", &["restore"]),
     ("origin", &["restore"]),
     ("protection", &["backup"]),
@@ -31,6 +32,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("take_over", &["take-over"]),
     ("transfer", &["export", "import", "cp"]),
     ("trial", &["import", "cp"]),
+    ("until", &["restore"]),
     ("write", &["set", "rm"]),
 ];
 /// The rest of a line after one of these belongs to another program.

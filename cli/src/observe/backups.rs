@@ -1,5 +1,7 @@
 //! `backups`: lists the backups at a destination, or the ZkBackups. It reads no archive beyond its header.
 
+mod periods;
+
 use anyhow::Result;
 use clap::Args;
 use jiff::Timestamp;
@@ -8,7 +10,7 @@ use serde_json::Value;
 use zke_api::{LOST_WRITES_ANNOTATION, RESTORE_LABEL, ZkBackup};
 use zke_backups::{FlawKind, Listed, Purpose, is_encrypted};
 
-use crate::exit::Exit;
+use crate::exit::{Exit, sentence};
 use crate::output::{self, Format, PLAIN, cell, table};
 use crate::reach::ConnectOptions;
 use crate::reach::archive::stored;
@@ -17,6 +19,9 @@ use crate::reach::destination::{Address, DestinationOptions};
 
 #[derive(Args)]
 pub struct Backups {
+    /// List only the periods within which any moment can be restored
+    #[arg(long)]
+    periods: bool,
     #[command(flatten)]
     destination: DestinationOptions,
 }
@@ -39,15 +44,23 @@ struct Row {
 }
 
 pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Result<()> {
-    let asked = &asked.destination;
+    let (only_periods, asked) = (asked.periods, &asked.destination);
+    let (needs_periods, mut periods) = (only_periods || format == Format::Text, Ok(Vec::new()));
     let mut rows: Vec<Row> = match asked.find(place).await? {
         Some(destination) => {
             let listing = destination.list(place, &asked.claim).await?;
+            if needs_periods {
+                periods = periods::at(place, &destination, listing.clone()).await;
+            }
             listing.into_iter().filter_map(|listed| of_listed(&destination.address, listed)).collect()
         }
         None if place.is_kubernetes() => {
             asked.bucket.expect_unused("name its URL")?;
-            let all = Cluster::connect(place).await?.list::<ZkBackup>("").await?;
+            let cluster = Cluster::connect(place).await?;
+            if needs_periods {
+                periods = periods::of_schedules(place, &cluster).await;
+            }
+            let all = cluster.list::<ZkBackup>("").await?;
             all.iter()
                 .map(of_object)
                 .filter(|row| place.ensemble.is_none() || row.ensemble == place.ensemble)
@@ -57,6 +70,19 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
             return Err(Exit::Usage.because("outside Kubernetes, name a directory or the URL of a bucket"));
         }
     };
+    if only_periods {
+        let periods = periods?;
+        if periods.is_empty() {
+            output::note(
+                "found no periods: one begins with the first backup after the log archive has started",
+            );
+        }
+        return format.print(&periods, || periods::text(&periods));
+    }
+    let periods = periods.unwrap_or_else(|error| {
+        output::warn(&format!("the periods of an archived log are not shown: {}", sentence(&error)));
+        Vec::new()
+    });
     if rows.is_empty() {
         output::note("found no backups");
     }
@@ -70,7 +96,7 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
         (PLAIN, [name, phase, time, ensemble, size, cell(row.znodes), zxid, purpose, claim, url])
     };
     let head = ["NAME", "PHASE", "TIME", "ENSEMBLE", "SIZE", "ZNODES", "ZXID", "PURPOSE", "CLAIM", "URL"];
-    format.print(&rows, || table(head, rows.iter().map(cells)))
+    format.print(&rows, || output::paragraphs([table(head, rows.iter().map(cells)), periods::text(&periods)]))
 }
 
 /// Returns the row of a backup, and warns of a flaw. An archive without a manifest has a row only in a folder, where

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use zke_api::condition::INITIALIZED;
 use zke_api::{SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble, ZkRestore};
+use zke_backups::log::{Pruning, prune_log};
 use zke_backups::{Fate, Location, Retention, delete_each};
 
 use super::zkd;
@@ -84,7 +85,38 @@ pub async fn run(place: &ConnectOptions, asked: &Prune, format: Format) -> Resul
             objects.delete(&row.url).await?;
         }
     }
+    // Chunks can be locked for longer than their backup. The next run deletes them.
+    if let Err(error) = delete_log(place, asked, &destination, &rows).await {
+        output::warn(&format!("old chunks of the archived log may remain: {}", sentence(&error)));
+    }
     print(&rows, asked, format)
+}
+
+/// Deletes the chunks of the archived log that no remaining backup needs.
+async fn delete_log(
+    place: &ConnectOptions,
+    asked: &Prune,
+    destination: &Destination,
+    rows: &[Row],
+) -> Result<()> {
+    let Address::Direct(location) = destination.address.clone() else { return Ok(()) };
+    let access = destination.bucket.without_encryption_secret().access(place, &location, None).await?;
+    let deleted: Vec<_> =
+        rows.iter().filter(|row| row.action == Action::Delete).map(|row| row.path.clone()).collect();
+    let (rules, dry_run) = (asked.retention.clone(), asked.dry_run);
+    let pruned = blocking(move || {
+        Ok(prune_log(&location, &access, Pruning { deleted: &deleted, rules: Some(&rules), dry_run })?)
+    })
+    .await?;
+    if pruned.chunks > 0 {
+        let verb = if dry_run { "would delete" } else { "deleted" };
+        output::note(&format!(
+            "{verb} {} of the archived log, with {}",
+            counted(pruned.chunks, "chunk"),
+            output::bytes(pruned.bytes)
+        ));
+    }
+    Ok(())
 }
 
 /// Deletes the archives of these rows, and marks those that a bucket refuses to delete.

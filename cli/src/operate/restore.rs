@@ -10,16 +10,19 @@ mod spec;
 mod subtree;
 #[cfg(test)]
 mod tests;
+mod until;
 
 use std::process::Command;
 
 use anyhow::Result;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use kube::api::DynamicObject;
 use serde_json::Value;
+use zke_backups::Moment;
 
-use self::origin::Origin;
+use self::origin::{Origin, Scheduled};
 use super::{Wait, data_dir, done, protection, zkd};
+use crate::common_args::moment;
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::ConnectOptions;
@@ -28,17 +31,25 @@ use crate::reach::claim::ClaimOptions;
 use crate::reach::destination::Address;
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("choice").args(["latest", "until"]).multiple(true))]
 pub struct Restore {
     /// The ZkBackup, the URL of an archive, or pvc://CLAIM/PATH. Outside Kubernetes: a file or a URL, with --data-dir for
     /// an empty directory
-    #[arg(required_unless_present = "latest")]
+    #[arg(required_unless_present = "choice")]
     backup: Option<String>,
     /// Restore the newest backup, except safety backups. BACKUP is then a destination [default: that of the schedule or
     /// the last backup]
     #[arg(long)]
     latest: bool,
-    /// With --latest: the ensemble that was backed up [default: the ZkEnsemble that is restored, or the only one]
-    #[arg(long, value_name = "NAMESPACE/NAME|ID", requires = "latest")]
+    /// Replay the archived log to this moment: a time with its zone, '10m ago', a zxid, 'before ZXID' or latest. BACKUP
+    /// is then a destination, or any backup of the wanted history [default: the destination of the schedule]
+    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    until: Option<Moment>,
+    /// The source of --until, if no other one is named.
+    #[arg(skip)]
+    scheduled: Option<Scheduled>,
+    /// With --latest or --until: the ensemble that was backed up [default: the ZkEnsemble that is restored, or the only one]
+    #[arg(long, value_name = "NAMESPACE/NAME|ID", requires = "choice")]
     of: Option<String>,
     /// The checksum of the archive that --latest has chosen.
     #[arg(skip)]
@@ -115,8 +126,10 @@ struct Subtree {
 }
 
 pub async fn run(place: &ConnectOptions, mut asked: Restore, format: Format) -> Result<()> {
-    if asked.latest {
-        latest::choose(place, &mut asked).await?;
+    match asked.until {
+        Some(until) if place.is_kubernetes() => until::choose(place, &mut asked, until).await?,
+        None if asked.latest => latest::choose(place, &mut asked).await?,
+        _ => {}
     }
     let asked = &asked;
     if let Some(path) = &asked.subtree.path {
@@ -153,6 +166,15 @@ impl Restore {
         self.backup.as_deref().unwrap_or_default()
     }
 
+    /// Returns the name of the data in messages.
+    fn data(&self) -> String {
+        match self.until {
+            Some(Moment::Latest) => "the latest archived moment".to_owned(),
+            Some(until) => format!("the moment {until}"),
+            None => self.backup().to_owned(),
+        }
+    }
+
     async fn by_zkd(
         &self,
         place: &ConnectOptions,
@@ -162,8 +184,16 @@ impl Restore {
         let environment = self.bucket.environment(place, &location).await?;
         let origin = Origin::Archive(Address::Direct(location));
         self.warn_of_ignored(place, &origin);
-        // If the archive cannot be read, zkd reports that.
-        let had = protection::of(&self.record(place, &origin).await.unwrap_or_default()["spec"]);
+        let (temporary, sha256, record) = match self.until {
+            Some(until) => {
+                let until::Replayed { file, sha256, record } = until::replay(place, self, until).await?;
+                (Some(file), Some(sha256), record)
+            }
+            // If the archive cannot be read, zkd reports that.
+            None => (None, self.sha256.clone(), self.record(place, &origin).await.unwrap_or_default()),
+        };
+        let archive = temporary.as_ref().map_or(self.backup().as_ref(), |file| file.path());
+        let had = protection::of(&record["spec"]);
         if !had.is_empty() {
             output::warn(&format!(
                 "the data was protected with {}. A restore changes no settings: check that the zoo.cfg has them",
@@ -171,8 +201,8 @@ impl Restore {
             ));
         }
         zkd("restore", |zkd| {
-            zkd.args(self.sha256.iter().flat_map(|sha256| ["--sha256", sha256]));
-            arguments(zkd.arg(self.backup())).envs(environment)
+            zkd.args(sha256.iter().flat_map(|sha256| ["--sha256", sha256]));
+            arguments(zkd.arg(archive)).envs(environment)
         })
     }
 }

@@ -114,6 +114,21 @@ impl Cluster {
         self.call(&what, self.api::<K>().create(&params, object)).await.map(drop)
     }
 
+    /// Fails if the API server would silently drop a field of a new object, as it does with an older definition.
+    pub async fn expect_known<K: Kind>(&self, object: &DynamicObject, pointer: &str) -> Result<()> {
+        if object.data.pointer(pointer).is_none() {
+            return Ok(());
+        }
+        let (kind, params) = (K::kind(&()), PostParams { dry_run: true, ..PostParams::default() });
+        let stored = self.call(&format!("create a {kind}"), self.api::<K>().create(&params, object)).await?;
+        stored.data.pointer(pointer).map(drop).ok_or_else(|| {
+            Exit::Conflict.because(format!(
+                "nothing was changed, because the cluster does not know the field {} of a {kind}: upgrade the operator and its CRDs",
+                pointer.replace('/', ".")
+            ))
+        })
+    }
+
     pub async fn patch<K: Kind>(&self, name: &str, patch: Value, effect: Effect) -> Result<()> {
         self.change::<K>(name, &Patch::Merge(&patch), effect).await
     }
@@ -239,6 +254,11 @@ impl Managed {
 
     pub async fn create<K: Kind>(&self, name: &str, spec: Value) -> Result<()> {
         self.cluster.create::<K>(&self.manifest::<K>(name, spec)).await
+    }
+
+    /// Returns `namespace/name`, as backups record it.
+    pub fn full_name(&self) -> String {
+        format!("{}/{}", self.cluster.namespace, self.name)
     }
 
     /// Sets an annotation, or removes it.

@@ -5,34 +5,32 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use bytes::Bytes;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde::Serialize;
 use zke_wire::{Acl, Stat};
 
 use super::document::{Node, acl_text};
-use super::saved::{Part, SavedTree};
+use super::saved::Part;
+use super::source::Source;
 use super::transfer::{is_masked, is_shown_as};
 use super::walk::{read_each, tree_order, walk};
 use super::{SYSTEM, below, in_session, path};
 use crate::exit::Exit;
 use crate::output::{self, BAD, DOUBTFUL, Format, GOOD, PLAIN, counted, paint};
 use crate::reach::Target;
-use crate::reach::bucket::BucketOptions;
 use crate::reach::session::Session;
 
 /// The number of bytes of data that fit on one line of a terminal.
 const SHOWN_BYTES: usize = 60;
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("past").args(["backup", "at"]).required(true).multiple(true))]
 pub struct Diff {
     /// The root of the subtree
     #[arg(default_value = "/", value_parser = path)]
     path: String,
-    /// The backup
-    #[arg(long, value_name = "FILE|URL|ZKBACKUP")]
-    backup: String,
     #[command(flatten)]
-    bucket: BucketOptions,
+    source: Source,
 }
 
 struct Content {
@@ -65,7 +63,7 @@ struct Difference {
 impl Diff {
     pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
         let part = Part { root: &self.path, depth_max: usize::MAX, has_data: true };
-        let tree = SavedTree::load(target.place, &self.backup, &self.bucket, part).await?;
+        let tree = self.source.saved(target.place, part).await?.expect("one of the two options is required");
         let nodes = tree.into_nodes().filter(|node| self.compares(&node.path, Some(node.stat)));
         let saved =
             nodes.map(|node| (node.path, Content { data: node.data, acl: node.acl.to_vec() })).collect();

@@ -1,10 +1,11 @@
-//! A part of the tree in a backup. It exists only after the whole archive has passed its checks.
+//! A part of the tree in a backup or at a past moment. It exists only after the archive or the replay has passed its checks.
 
 use std::collections::HashMap;
 use std::io::Read as _;
 
 use anyhow::{Context as _, Result};
-use zke_backups::Archive;
+use zke_backups::replay::Tree;
+use zke_backups::{Archive, Moment};
 use zke_tree::{NodeReader, Pass, SnapshotNode};
 use zke_wire::path::{name, parent};
 use zke_wire::{ErrorCode, Request, Response};
@@ -14,6 +15,7 @@ use crate::output;
 use crate::reach::ConnectOptions;
 use crate::reach::archive::{Located, blocking};
 use crate::reach::bucket::BucketOptions;
+use crate::reach::log::ArchivedLog;
 use crate::reach::session::Answer;
 
 const READ_BYTES: usize = 256 << 10;
@@ -43,6 +45,11 @@ impl SavedTree {
         let _bar = output::progress("reading the backup", None);
         let (root, Part { depth_max, has_data, .. }) = (part.root.to_owned(), part);
         blocking(move || Self::read(located, Part { root: &root, depth_max, has_data })).await
+    }
+
+    pub async fn replay(log: ArchivedLog, at: Moment, part: Part<'_>) -> Result<Self> {
+        let (root, Part { depth_max, has_data, .. }) = (part.root.to_owned(), part);
+        log.replay(at, move |whole| Ok(Self::copy(whole, Part { root: &root, depth_max, has_data }))).await?
     }
 
     pub fn answer(&self, request: &Request) -> Answer {
@@ -76,6 +83,16 @@ impl SavedTree {
             // All passes must read the same bytes.
             sha256 = Some(archive.finish(sha256.as_deref())?.sha256);
             if pass.with_context(|| format!("cannot read {location}"))? != Pass::Again {
+                return Ok(tree);
+            }
+        }
+    }
+
+    fn copy(mut whole: Tree<'_>, part: Part<'_>) -> Result<Self> {
+        let (mut tree, mut reader) = (Self::default(), NodeReader::new(part.root));
+        loop {
+            whole.content(|bytes| reader.feed(bytes, &mut |node| tree.add(node, part)))?;
+            if reader.end_pass()? != Pass::Again {
                 return Ok(tree);
             }
         }

@@ -1,14 +1,17 @@
-//! The tree that a command reads: the live one, or that of a backup. Both answer the same requests, so a command prints
-//! the same for both.
+//! The tree that a command reads: the live one, or that of a backup or a past moment. All answer the same requests, so a
+//! command prints the same for each.
 
 use anyhow::Result;
 use clap::Args;
+use zke_backups::Moment;
 use zke_wire::Request;
 
 use super::saved::{Part, SavedTree};
 use super::{in_session, wrong_answer};
+use crate::common_args::moment;
 use crate::reach::ConnectOptions;
 use crate::reach::bucket::BucketOptions;
+use crate::reach::log::ArchivedLog;
 use crate::reach::session::{Answer, Session};
 
 /// A tree that answers read requests.
@@ -19,9 +22,15 @@ pub trait Readable {
 
 #[derive(Args)]
 pub struct Source {
-    /// Read this backup instead of the live tree. No server is needed, and ACLs hide nothing
+    /// Read this backup. No server is needed for it, and ACLs hide nothing. With --at, it can be a destination
     #[arg(long, value_name = "FILE|URL|ZKBACKUP")]
     backup: Option<String>,
+    /// Replay the archived log to this moment: a time with its zone, '10m ago', a zxid, 'before ZXID' or latest
+    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    at: Option<Moment>,
+    /// With --at: the ensemble that was backed up [default: the ZkEnsemble, or the only one]
+    #[arg(long, value_name = "NAMESPACE/NAME|ID", requires = "at")]
+    of: Option<String>,
     #[command(flatten)]
     bucket: BucketOptions,
 }
@@ -39,12 +48,24 @@ impl Source {
         part: Part<'_>,
         work: impl AsyncFnOnce(&mut OpenTree<'_>) -> Result<T>,
     ) -> Result<T> {
-        let Some(backup) = &self.backup else {
-            self.bucket.expect_unused("name the backup with --backup")?;
+        let Some(saved) = self.saved(place, part).await? else {
+            self.bucket.expect_unused("name the backup with --backup, or a moment with --at")?;
             let target = place.find(None).await?;
             return in_session(&target, async |session| work(&mut OpenTree::Live(session)).await).await;
         };
-        work(&mut OpenTree::Saved(SavedTree::load(place, backup, &self.bucket, part).await?)).await
+        work(&mut OpenTree::Saved(saved)).await
+    }
+
+    /// Returns the tree of the backup or the moment, if one is named.
+    pub async fn saved(&self, place: &ConnectOptions, part: Part<'_>) -> Result<Option<SavedTree>> {
+        match (self.at, self.backup.as_deref()) {
+            (Some(at), backup) => {
+                let log = ArchivedLog::find(place, backup, self.of.as_deref(), &self.bucket).await?;
+                SavedTree::replay(log, at, part).await.map(Some)
+            }
+            (None, Some(backup)) => SavedTree::load(place, backup, &self.bucket, part).await.map(Some),
+            (None, None) => Ok(None),
+        }
     }
 
     pub async fn call(&self, place: &ConnectOptions, part: Part<'_>, request: Request) -> Result<Answer> {

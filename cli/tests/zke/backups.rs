@@ -14,7 +14,7 @@ const TREE: &str = "root: /app\nnodes: [{path: /app}, {path: /app/text, data: hÃ
     {path: /app/a/binary, dataBase64: AP8=}, {path: /app/a-b, acl: ['world:anyone:ra']}]";
 
 /// Starts a server with [`TREE`]. The shell has an age key in the file `key`.
-fn filled(setup: &str) -> Result<(Ensemble, Shell)> {
+pub fn filled(setup: &str) -> Result<(Ensemble, Shell)> {
     let (servers, _) = start("")?;
     let shell = Shell::new(setup, &format!("--data-dir {}", servers[0].data().display()))?;
     shell.write("tree.yaml", TREE)?;

@@ -58,7 +58,11 @@ impl Shell {
 
     /// Starts `zke` with its output in the file `name`.
     pub fn start(&self, name: &str, arguments: &str) -> Result<Running> {
-        let program = self.program(&format!("exec zke {} {arguments}", self.place));
+        self.start_program(name, &format!("zke {} {arguments}", self.place))
+    }
+
+    pub fn start_program(&self, name: &str, line: &str) -> Result<Running> {
+        let program = self.program(&format!("exec {line}"));
         Ok(Running(program.spawn(&self.folder.path().join(name))?))
     }
 

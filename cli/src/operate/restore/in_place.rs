@@ -24,11 +24,7 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
     let origin = asked.origin(target.place, &managed.cluster).await?;
     let request = Request::new(managed, spec(asked, &origin)?)?;
     let owner = owner(&origin, &asked.compare_protection(target.place, &origin, managed).await?);
-    expect_own_destination(
-        asked,
-        owner.as_deref(),
-        &format!("{}/{}", managed.cluster.namespace, managed.name),
-    )?;
+    expect_own_destination(asked, owner.as_deref(), &managed.full_name())?;
     if let Some(destination) = request.spec.pointer("/safetyBackup/destination") {
         warn_of_less_protection(managed, destination).await;
     }
@@ -55,7 +51,7 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
         "name": request.name, "finished": true,
         "ensembleID": status["ensembleID"], "safetyBackup": status["safetyBackup"], "wayBack": way_back,
     });
-    done(format, result, &format!("{} serves the data of {}\n{advice}", managed.name, asked.backup()))
+    done(format, result, &format!("{} serves the data of {}\n{advice}", managed.name, asked.data()))
 }
 
 /// Returns `namespace/name` of the ensemble that was backed up, if it is known.
@@ -94,6 +90,7 @@ pub fn spec(asked: &Restore, origin: &Origin) -> Result<Value> {
     }
     let mut destination = match (&asked.whole.safety_backup_to, origin) {
         (Some(to), _) => asked.bucket.destination(&to.parse()?)?,
+        (None, Origin::Schedule(scheduled)) => scheduled.destination.clone(),
         (None, Origin::Archive(archive)) => asked.bucket.destination(&archive.destination())?,
         (None, Origin::Object(backup)) => match asked.with_other_access(origin) {
             Some((archive, bucket)) => bucket.destination(&archive.destination.address().parse()?)?,
@@ -101,9 +98,12 @@ pub fn spec(asked: &Restore, origin: &Origin) -> Result<Value> {
         },
     };
     // The safety backup is encrypted if the backup is.
-    if let Origin::Object(backup) = origin
-        && let Some(encryption) = backup.pointer("/spec/destination/encryption")
-    {
+    let encryption = match origin {
+        Origin::Object(backup) => backup.pointer("/spec/destination/encryption"),
+        Origin::Schedule(scheduled) => scheduled.destination.get("encryption"),
+        Origin::Archive(_) => None,
+    };
+    if let Some(encryption) = encryption {
         destination["encryption"] = encryption.clone();
     }
     spec["safetyBackup"] = json!({"destination": asked.bucket.encrypted(destination)});
@@ -119,7 +119,7 @@ fn confirm(Managed { name, cluster, .. }: &Managed, asked: &Restore) -> Result<(
     output::note(&format!(
         "This replaces all data of {}/{name} with {}, and ends all sessions. {safety}",
         cluster.namespace,
-        asked.backup()
+        asked.data()
     ));
     if !io::stdin().is_terminal() {
         return Err(Exit::Usage

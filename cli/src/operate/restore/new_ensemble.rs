@@ -22,7 +22,7 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Fo
             "ZkEnsemble {name} already exists: choose another name, or replace its data with -e {name} --in-place"
         )));
     }
-    expect_no_earlier_restore(&cluster, name).await?;
+    expect_no_earlier_restore(&cluster, asked, name).await?;
     let origin = asked.origin(place, &cluster).await?;
     let bootstrap = json!({"restore": asked.source(&origin)?});
     let sources = sources(place, &cluster, asked, origin).await?;
@@ -35,11 +35,12 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Fo
     if asked.dry_run {
         return print_manifest(&manifest, format);
     }
+    cluster.expect_known::<ZkEnsemble>(&manifest, "/spec/bootstrap/restore/until").await?;
     cluster.create::<ZkEnsemble>(&manifest).await?;
     let poll = async || {
         let state = readiness(&cluster.get::<ZkEnsemble>(name).await?)?;
         Ok(state.map_break(|()| {
-            format!("{name} serves the data of {} at the Service {name}-client", asked.backup())
+            format!("{name} serves the data of {} at the Service {name}-client", asked.data())
         }))
     };
     asked.wait.follow(name, &output::progress("restoring", None), format, poll).await
@@ -64,7 +65,8 @@ async fn sources(
         .context("cannot use the spec in the backup (update zke)")?;
     let backup = if let Origin::Object(backup) = origin { backup } else { Value::Null };
     let recorded_name = recorded["name"].as_str().filter(|_| recorded["namespace"] == cluster.namespace);
-    let original = match backup["spec"]["ensembleRef"]["name"].as_str().or(recorded_name) {
+    let scheduled = asked.scheduled.as_ref().map(|scheduled| scheduled.ensemble.as_str());
+    let original = match backup["spec"]["ensembleRef"]["name"].as_str().or(recorded_name).or(scheduled) {
         Some(name) => ensemble(cluster, name).await?,
         None => Value::Null,
     };
@@ -105,8 +107,8 @@ async fn users(cluster: &Cluster, ensemble: &str) -> Result<Vec<Value>> {
 }
 
 /// Fails if claims of this name have restored data. For the same backup, the operator would start them with all later
-/// changes, and would not read the archive. It refuses other claims itself.
-async fn expect_no_earlier_restore(cluster: &Cluster, name: &str) -> Result<()> {
+/// changes, and would not read the archive. It refuses other claims itself, except with `bootstrap.restore.latest`.
+async fn expect_no_earlier_restore(cluster: &Cluster, asked: &Restore, name: &str) -> Result<()> {
     let claims = match cluster.list::<PersistentVolumeClaim>(&format!("{NAME_LABEL}={name}")).await {
         Err(error) if Exit::of(&error) == Exit::Denied => {
             output::note(&format!(
@@ -117,9 +119,10 @@ async fn expect_no_earlier_restore(cluster: &Cluster, name: &str) -> Result<()> 
         }
         claims => claims?,
     };
-    match claims.iter().find(|claim| claim["metadata"]["annotations"][RESTORED_FROM_ANNOTATION].is_string()) {
+    let origin = if asked.scheduled.is_some() { "ensemble" } else { "restore or import" };
+    match claims.iter().find(|claim| asked.scheduled.is_some() || claim["metadata"]["annotations"][RESTORED_FROM_ANNOTATION].is_string()) {
         Some(claim) => Err(Exit::Conflict.because(format!(
-            "nothing was restored, because claim {} is from an earlier restore or import, and is never overwritten: choose another name with --to",
+            "nothing was restored, because claim {} is from an earlier {origin}, and is never overwritten: choose another name with --to",
             name_of(claim)
         ))),
         None => Ok(()),

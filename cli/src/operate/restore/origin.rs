@@ -13,25 +13,34 @@ use crate::reach::ConnectOptions;
 use crate::reach::archive::{blocking, is_object_name, stored, succeeded};
 use crate::reach::bucket::BucketOptions;
 use crate::reach::cluster::{Cluster, Managed};
-use crate::reach::destination::Address;
+use crate::reach::destination::{Address, Destination};
 
 pub enum Origin {
     /// A ZkBackup.
     Object(Value),
     Archive(Address),
+    Schedule(Scheduled),
+}
+
+/// The log that a schedule archives for a ZkEnsemble of this namespace.
+#[derive(Clone)]
+pub struct Scheduled {
+    pub ensemble: String,
+    pub destination: Value,
 }
 
 impl Restore {
     pub(super) async fn origin(&self, place: &ConnectOptions, cluster: &Cluster) -> Result<Origin> {
-        let origin = match self.backup().parse()? {
+        let origin = match (self.backup().parse()?, &self.scheduled) {
+            (_, Some(scheduled)) => Origin::Schedule(scheduled.clone()),
             _ if is_object_name(self.backup()) => Origin::Object(succeeded(cluster, self.backup()).await?),
-            Address::Claim(file) if !is_archive(&file.path) => {
+            (Address::Claim(file), _) if !is_archive(&file.path) => {
                 let folder = self.backup();
                 return Err(Exit::NotFound.because(format!(
                     "{folder} is not an archive: add --latest, or use one of the URLs that zke backups {folder} lists"
                 )));
             }
-            archive => Origin::Archive(archive),
+            (archive, _) => Origin::Archive(archive),
         };
         self.warn_of_ignored(place, &origin);
         Ok(origin)
@@ -39,11 +48,20 @@ impl Restore {
 
     /// Returns the fields that name the archive in `bootstrap.restore` and in a ZkRestore.
     pub(super) fn source(&self, origin: &Origin) -> Result<Value> {
-        match (origin, self.with_other_access(origin)) {
+        let mut source = match (origin, self.with_other_access(origin)) {
+            (Origin::Schedule(Scheduled { ensemble, destination }), _) if self.new.to.is_some() => {
+                Ok(json!({"latest": {"destination": destination, "ensemble": {"name": ensemble}}}))
+            }
+            (Origin::Schedule(_), _) => Ok(json!({})),
             (Origin::Archive(archive), _) => self.bucket.source(archive, self.sha256.as_deref()),
-            (_, Some((archive, bucket))) => bucket.source(&Address::of(&archive)?, archive.sha256.as_deref()),
+            (_, Some((archive, bucket))) => bucket
+                .source(&Address::of(&archive)?, archive.sha256.as_deref().filter(|_| self.until.is_none())),
             (_, None) => Ok(self.bucket.encrypted(json!({"backupRef": {"name": self.backup()}}))),
+        }?;
+        if let Some(until) = self.until {
+            source["until"] = until.to_string().into();
         }
+        Ok(source)
     }
 
     /// Returns the archive of a ZkBackup and the options for it, if the user has named other Secrets for its bucket. With a
@@ -58,6 +76,7 @@ impl Restore {
     /// Returns the [`zke_api::RecordedSpec`] as JSON. It is null for a backup of 0.1, and for one without the operator.
     pub(super) async fn record(&self, place: &ConnectOptions, origin: &Origin) -> Result<Value> {
         let text = match origin {
+            Origin::Schedule(_) => None,
             Origin::Archive(archive) => self.read_record(place, archive, &self.bucket).await?,
             Origin::Object(backup) => match copied_archive(backup) {
                 Some(archive) => {
@@ -101,6 +120,10 @@ impl Restore {
     pub(super) fn warn_of_ignored(&self, place: &ConnectOptions, origin: &Origin) {
         let (archive, opens_it) = match origin {
             Origin::Archive(archive) => (Some(archive.clone()), true),
+            Origin::Schedule(scheduled) => (
+                Destination::stored(scheduled.destination.clone(), &self.bucket).ok().map(|it| it.address),
+                false,
+            ),
             Origin::Object(backup) => {
                 (stored(backup).and_then(|it| Address::of(&it).ok()), copied_archive(backup).is_some())
             }
@@ -117,7 +140,9 @@ impl Restore {
                     ignored::ADDRESS,
                     "a ZkBackup has its own address: to change it, name the URL of the archive",
                 );
-            } else if !self.whole.in_place || self.whole.skip_safety_backup {
+            } else if (!self.whole.in_place || self.whole.skip_safety_backup)
+                && !(self.until.is_some() && place.is_kubernetes())
+            {
                 ignored::warn(place, &["kms-key-id"], "nothing is written to the bucket");
             }
         }

@@ -45,7 +45,10 @@ impl<'a> Request<'a> {
     }
 
     pub async fn create(&self) -> Result<()> {
-        match self.managed.create::<ZkRestore>(&self.name, self.spec.clone()).await {
+        let (cluster, manifest) =
+            (&self.managed.cluster, self.managed.manifest::<ZkRestore>(&self.name, self.spec.clone()));
+        cluster.expect_known::<ZkRestore>(&manifest, "/spec/until").await?;
+        match cluster.create::<ZkRestore>(&manifest).await {
             Err(error) if Exit::of(&error) == Exit::NotFound => Err(error
                 .context("the cluster does not know the kind ZkRestore (upgrade the operator and its CRDs)")),
             created => created,
@@ -68,7 +71,10 @@ impl<'a> Request<'a> {
             })
         };
         let status = until(&output::progress("restoring", None), wait.timeout, poll).await;
-        status.flatten().with_context(|| format!("ZkRestore {}", self.name))
+        status
+            .flatten()
+            .inspect(super::until::note_reached)
+            .with_context(|| format!("ZkRestore {}", self.name))
     }
 
     pub async fn withdraw(&self) {

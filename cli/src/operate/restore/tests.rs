@@ -228,3 +228,20 @@ fn the_wait_ends_as_soon_as_a_restore_fails_or_needs_the_user() {
         matches!(of("Pending", "ConsentMissing"), Progress::Blocked(text) if text.contains("--accept-data-loss"))
     );
 }
+
+#[test]
+fn a_manifest_gets_a_fixed_moment_and_the_safety_backup_is_encrypted_like_the_log() {
+    let destination = json!({"s3": {"bucket": "safe"}, "encryption": {"secretRef": {"name": "age"}}});
+    let origin = Origin::Schedule(Scheduled { ensemble: "zk".to_owned(), destination: destination.clone() });
+    let asked = parse("--in-place --until 2027-01-31T15:05:00+01:00 --safety-backup-to claim").unwrap();
+    let safety =
+        json!({"persistentVolumeClaim": {"claimName": "claim"}, "encryption": destination["encryption"]});
+    assert_eq!(
+        in_place::spec(&asked, &origin).unwrap(),
+        json!({"until": "2027-01-31T14:05:00.000Z", "acceptDataLoss": false, "safetyBackup": {"destination": safety}})
+    );
+    assert_eq!(
+        parse("--to new --until 0x0A").unwrap().source(&origin).unwrap(),
+        json!({"until": "0xa", "latest": {"destination": destination, "ensemble": {"name": "zk"}}})
+    );
+}

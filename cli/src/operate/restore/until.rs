@@ -1,0 +1,105 @@
+//! `restore --until`. In Kubernetes, a Job replays, and this command only names its source. Elsewhere, this command replays
+//! into a temporary archive, and writes nothing to the destination.
+
+use std::fs::File;
+
+use anyhow::{Context as _, Result};
+use serde_json::Value;
+use tempfile::NamedTempFile;
+use zke_backups::replay::WAIT_MAX;
+use zke_backups::{Error, Moment, Writer, is_archive};
+
+use super::Restore;
+use super::origin::Scheduled;
+use crate::exit::{Exit, interruptible};
+use crate::output;
+use crate::reach::ConnectOptions;
+use crate::reach::archive::is_object_name;
+use crate::reach::bucket::BucketSettings;
+use crate::reach::cluster::Cluster;
+use crate::reach::destination::Destination;
+use crate::reach::log::{ArchivedLog, log_destination};
+
+const NO_DESTINATION: &str =
+    "no destination is known: name the URL or the directory with the backups and the log";
+
+/// The tree of a moment in a file, which is encrypted like the log, and deleted on drop.
+pub struct Replayed {
+    pub file: NamedTempFile,
+    pub sha256: String,
+    /// The spec that the backup has recorded, or null.
+    pub record: Value,
+}
+
+/// Makes `asked` name a source that a manifest can have: the schedule, a ZkBackup or an archive.
+pub async fn choose(place: &ConnectOptions, asked: &mut Restore, until: Moment) -> Result<()> {
+    if asked.backup.as_deref().is_some_and(|backup| is_object_name(backup) || is_archive(backup)) {
+        return match asked.of {
+            Some(_) => {
+                Err(Exit::Usage
+                    .because("a backup belongs to one ensemble: remove --of, or name a destination"))
+            }
+            None => Ok(()),
+        };
+    }
+    let (destination, own) = match (&asked.backup, &asked.new.to) {
+        (Some(address), Some(_)) => (Destination::named(address, &asked.bucket)?, None),
+        (address, to) => {
+            let original = to.as_ref().and(asked.of.as_ref()).and_then(|of| Some(of.split_once('/')?.1));
+            let found = Cluster::connect(place).await?.find(place.ensemble.as_deref().or(original)).await;
+            let managed = match found {
+                Err(error) if to.is_some() && matches!(Exit::of(&error), Exit::NotFound | Exit::Usage) => {
+                    return Err(Exit::Usage.because(format!("{NO_DESTINATION}, or the ZkEnsemble with --of")));
+                }
+                found => found?,
+            };
+            let own = managed.full_name();
+            let is_usual = asked.of.as_ref().is_none_or(|of| *of == own)
+                && (asked.bucket.settings == BucketSettings::default()
+                    || asked.whole.safety_backup_to.is_some());
+            let destination = match address {
+                Some(address) => Destination::named(address, &asked.bucket)?,
+                None if is_usual => {
+                    let destination = log_destination(&managed).await?;
+                    asked.scheduled = Some(Scheduled { ensemble: managed.name, destination });
+                    return Ok(());
+                }
+                None => Destination::stored(log_destination(&managed).await?, &asked.bucket)?,
+            };
+            (destination, Some(own))
+        }
+    };
+    let log = ArchivedLog::at(place, &destination, asked.of.clone().or(own)).await?;
+    let base = log.read(move |past, _| Ok(past.plan(until, WAIT_MAX)?.base.path)).await?;
+    (asked.backup, asked.bucket) = (Some(destination.address.join(&base).to_string()), destination.bucket);
+    Ok(())
+}
+
+pub async fn replay(place: &ConnectOptions, asked: &Restore, until: Moment) -> Result<Replayed> {
+    let backup = asked.backup.as_deref().ok_or_else(|| Exit::Usage.because(NO_DESTINATION))?;
+    let log = ArchivedLog::find(place, Some(backup), asked.of.as_deref(), &asked.bucket).await?;
+    let file =
+        NamedTempFile::with_prefix("zke-replay-").context("cannot create a temporary file: set TMPDIR")?;
+    let (path, keys) =
+        (file.path().to_owned(), log.access.keys.clone().map(zke_backups::Keys::for_backup).transpose()?);
+    let replay = log.replay(until, move |mut tree| {
+        let mut write = || {
+            let file = File::options().write(true).truncate(true).open(&path)?;
+            let mut writer = Writer::create(file, &tree.header, keys.as_ref())?;
+            tree.content(|bytes| writer.write_all(bytes))?;
+            writer.finish()
+        };
+        let failed =
+            |error| Error::io(format_args!("write {} (TMPDIR chooses its folder)", path.display()), &error);
+        Ok((write().map_err(failed)?.1, tree.header.spec))
+    });
+    let (sha256, spec) = interruptible(replay).await?;
+    Ok(Replayed { file, sha256, record: spec.and_then(|spec| spec.parse().ok()).unwrap_or_default() })
+}
+
+/// Names the moment that the Job of a ZkRestore has reached.
+pub fn note_reached(status: &Value) {
+    if let [Some(time), Some(zxid)] = ["time", "zxid"].map(|field| status["replayed"][field].as_str()) {
+        output::note(&format!("replayed until {time}, zxid {zxid}"));
+    }
+}
