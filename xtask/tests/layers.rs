@@ -45,14 +45,14 @@ const RULES: [(&str, Rules); 7] = [
     }),
     ("operator/controller/src/main.rs", Rules {
         layers: &[
-            "error text", "kubernetes", "runtime model", "certificates", "access", "pod", "job",
+            "error text", "kubernetes", "runtime model", "admin certificates", "access", "pod", "job",
             "ensemble backup schedule recovery restore user pravega namespace test_pod", "args", "run",
         ],
         exceptions: &[],
     }),
     ("operator/controller/src/ensemble.rs", Rules {
         layers: &[
-            "admin claims", "restore", "observe", "earlier_releases", "plan", "build", "act", "status", "reconcile",
+            "claims", "restore", "observe", "earlier_releases", "plan", "build", "act", "status", "reconcile",
         ],
         exceptions: &[],
     }),

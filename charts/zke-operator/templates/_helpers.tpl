@@ -116,6 +116,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+# A Deployment runs the archiver of a schedule with spec.log.
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, create, patch, delete]
 # ControllerRevisions keep the pod templates in use. A new operator release changes none of them, and the last good one
 # is restored if the next one fails.
 - apiGroups: [apps]

@@ -96,12 +96,18 @@ impl Latest {
     }
 
     pub fn archive(&self, backup: &ChosenBackup) -> StoredArchive {
+        backup.at(self.destination.clone())
+    }
+}
+
+impl ChosenBackup {
+    pub fn at(&self, destination: Destination) -> StoredArchive {
         StoredArchive {
-            destination: self.destination.clone(),
-            path: backup.path.clone(),
-            sha256: Some(backup.sha256.clone()),
+            destination,
+            path: self.path.clone(),
+            sha256: Some(self.sha256.clone()),
             writer: None,
-            memory_bytes: backup.memory_bytes,
+            memory_bytes: self.memory_bytes,
         }
     }
 }

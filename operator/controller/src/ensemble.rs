@@ -4,7 +4,6 @@
 //! [`reconcile`] calls them, and decides the order of all writes.
 
 mod act;
-mod admin;
 pub mod build;
 mod claims;
 mod earlier_releases;

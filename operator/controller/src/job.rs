@@ -12,7 +12,9 @@ pub mod objects;
 pub mod obstacle;
 pub mod outcome;
 pub mod outline;
+pub mod replay;
 pub mod restores;
+pub mod schedules;
 
 use std::collections::BTreeMap;
 

@@ -4,6 +4,7 @@
 //! [`pravega`]. None of them imports another. The other folders are shared, and import no reconciler. `xtask/tests/layers.rs` states the whole order.
 
 mod access;
+mod admin;
 mod args;
 mod backup;
 mod certificates;

@@ -4,6 +4,7 @@
 mod check;
 mod jobs;
 mod measure;
+mod moment;
 mod subtree;
 mod verdict;
 mod whole;

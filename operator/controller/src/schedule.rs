@@ -6,6 +6,7 @@
 //! written.
 
 mod after_restore;
+mod log;
 pub mod metrics;
 mod observe;
 mod ownership;
@@ -39,6 +40,7 @@ use zke_plan::schedule::{
 use zke_plan::{Cron, time_zone};
 
 use crate::error::Error;
+use crate::job::replay;
 use crate::kubernetes::apply::{patch_params, post_params};
 use crate::kubernetes::events::{event, publish};
 use crate::model::when_deleted;
@@ -87,12 +89,14 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
     driver::run(Schedules::default(), controllers.collect(), context).await;
 }
 
-/// Returns the schedules that may have to back up this ensemble now.
+/// Returns the schedules that may have to back up this ensemble, or to archive its log, now.
 fn woken_by(ensemble: &ZkEnsemble, schedules: &[Arc<Guarded>]) -> Vec<ObjectRef<Guarded>> {
     let is_woken = |schedule: &ZkBackupSchedule| {
         schedule.metadata.namespace == ensemble.metadata.namespace
             && schedule.spec.ensemble_ref.name == ensemble.name_any()
-            && ensemble.status.as_ref().is_some_and(|status| after_restore::may_be_due(schedule, status))
+            && ensemble.status.as_ref().is_some_and(|status| {
+                after_restore::may_be_due(schedule, status) || log::may_begin(schedule, status)
+            })
     };
     schedules
         .iter()
@@ -102,7 +106,7 @@ fn woken_by(ensemble: &ZkEnsemble, schedules: &[Arc<Guarded>]) -> Vec<ObjectRef<
 }
 
 #[derive(Default)]
-struct Schedules {
+pub struct Schedules {
     /// The last failure of each schedule since the Lease was acquired.
     failures: PerObject<Option<Failure>>,
 }
@@ -183,11 +187,14 @@ impl Run<'_> {
         // The backups are observed before the spec is validated, because an invalid schedule can be deleted too.
         let mut observation = Observation::take(&self.context.client, schedule).await?;
         self.patch_backups(&observation, None).await?;
+        observation.log = log::State::advance(&self.context.client, schedule, now).await;
         let mut timetable = match timetable(&schedule.spec) {
             Ok(timetable) => timetable,
             Err(message) => {
-                self.write(&status::invalid(schedule, &message, now)).await?;
-                return Ok(Action::await_change());
+                let mut status = status::invalid(schedule, &message, now);
+                observation.log.report(schedule, &mut status, now);
+                self.write(&status).await?;
+                return Ok(log::pause(&status, now).map_or_else(Action::await_change, Action::requeue));
             }
         };
         timetable.suspend |= observation.hibernates;
@@ -195,6 +202,11 @@ impl Run<'_> {
         let mut extra = after_restore::due(schedule, &observation).filter(|_| turn == ScheduleAction::Rest);
         if extra.take_if(|due| *due <= now).is_some() {
             turn = ScheduleAction::Start(Timestamp::from_second(now.as_second()).unwrap_or(now));
+        }
+        if matches!(turn, ScheduleAction::Start(slot) if !is_slot(&timetable, slot))
+            && observation.log.is_awaited(schedule, now)
+        {
+            turn = ScheduleAction::Rest;
         }
         if let ScheduleAction::Start(slot) = turn {
             match self.start(slot, &observation.inherited).await? {
@@ -215,17 +227,26 @@ impl Run<'_> {
         let survey =
             survey::State::advance(&self.context.client, schedule, &observation, &expired, now).await;
         survey.report(schedule, &observation.ensemble, &mut status, now);
+        observation.log.report(schedule, &mut status, now);
         // An empty ensemble must not look verified before the backups of an earlier one are reported.
         let newest = observation.newest_success().filter(|_| !survey.is_running());
+        // A replay also reads the previous backup and the log, which a removal may be deleting.
+        let has_log = schedule.spec.log.is_some();
+        let newest = newest.filter(|_| !has_log || observation.removing(now).next().is_none());
         let verification = verify::State::advance(&self.context.client, schedule, newest, now).await;
         verification.report(schedule, &mut status, now);
-        expired.retain(|name| !verification.reads(name));
+        expired.retain(|name| !verification.reads(schedule, name));
+        let namespace = schedule.namespace().unwrap_or_default();
+        if has_log && !expired.is_empty() && replay::is_any_running(&self.context.client, &namespace).await? {
+            expired.clear();
+        }
         status::report_delayed(&mut status, &delayed, now);
         self.write(&status).await?;
         self.prune(observation.removable(&expired, now)).await?;
         let pause = requeue_after(&timetable, turn, &observation, now, Timestamp::now())
             .min(verification.pause())
-            .min(survey.pause());
+            .min(survey.pause())
+            .min(log::pause(&status, now).unwrap_or(Duration::MAX));
         Ok(Action::requeue(
             delayed.values().chain(&extra).map(|due| until(*due, now)).fold(pause, Duration::min),
         ))

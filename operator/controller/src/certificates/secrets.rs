@@ -89,6 +89,15 @@ pub async fn ensure(
     Ok((Keys { identity, ca, members }, stored))
 }
 
+/// Returns the operator's certificate, as [`ensure`] has stored it.
+pub async fn identity(client: &Client, ensemble: &Ensemble) -> Result<ClientIdentity, Error> {
+    let name = ensemble.names.operator_tls_secret();
+    let data = read_own(client, ensemble, &name).await?.and_then(|secret| secret.data).unwrap_or_default();
+    let pem =
+        |key| data.get(key).map(|pem| &pem.0[..]).ok_or_else(|| Error::Secret { secret: name.clone(), key });
+    Ok(ClientIdentity::load(pem("ca.crt")?, pem("tls.crt")?, pem("tls.key")?)?)
+}
+
 pub async fn read(client: &Client, namespace: &str, name: &str) -> Result<Option<Secret>, Error> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
     secrets.get_opt(name).await.map_err(Error::kubernetes("reading a Secret"))

@@ -37,7 +37,7 @@ use zke_api::{
 };
 use zke_plan::{ClaimMark, EnsembleId, MemberId, OperationKind, Revision, Step};
 
-use crate::ensemble::admin::Member;
+use crate::admin::Member;
 use crate::ensemble::build;
 use crate::ensemble::claims::next_former_ids;
 use crate::ensemble::observe::Observation;

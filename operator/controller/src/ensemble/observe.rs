@@ -29,7 +29,7 @@ use zke_api::{ExternalEndpoint, NAME_LABEL, ZkBackup};
 use zke_net::tls::ClientIdentity;
 use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
-use crate::ensemble::admin::Member;
+use crate::admin::Member;
 use crate::ensemble::claims::retained_prefix;
 pub use crate::ensemble::observe::backoff::Backoff;
 pub use crate::ensemble::observe::backups::Backups;

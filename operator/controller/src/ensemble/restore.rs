@@ -5,6 +5,7 @@ mod import;
 pub mod in_place;
 mod jobs;
 mod latest;
+mod moment;
 mod safety_backup;
 mod source;
 
@@ -18,8 +19,8 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::{
-    Bootstrap, DefaultImage, ENSEMBLE_LABEL, Restore, RestoredImage, ServerClaim, StoredArchive, Unresolved,
-    ZkBackup, ZkEnsemble,
+    Bootstrap, ChosenBackup, DefaultImage, ENSEMBLE_LABEL, Restore, RestoredImage, ServerClaim,
+    StoredArchive, Unresolved, ZkBackup, ZkEnsemble,
 };
 use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
@@ -67,6 +68,10 @@ pub struct Restoration {
     /// The initial data that the spec names. `None` if the spec names none, or after the ensemble has served clients.
     pub source: Option<Source>,
     pub latest: LatestBackup,
+    /// The result of the replay, until the status has it.
+    pub replayed: Option<ChosenBackup>,
+    /// The Job that must replay before anything can be checked.
+    next_replay: Option<Box<Job>>,
     /// The data that must be checked before anything is started, by Job name.
     checks: BTreeMap<String, Data>,
     /// The image of these checks.
@@ -140,6 +145,10 @@ impl Restoration {
                 seen.check = if seen.outdated.is_empty() { blocked } else { JobState::Absent };
                 seen.check_message = Some(message);
             }
+            ArchiveLookup::Replay(job) => {
+                seen.outdated = earlier_checks(&jobs, &ensemble.names.replay_job(""), &seen.checks);
+                (seen.check, seen.next_replay) = (JobState::Absent, Some(job));
+            }
             ArchiveLookup::NotYet(message) => {
                 (seen.check, seen.check_message) = (JobState::Running, Some(message));
             }
@@ -168,7 +177,14 @@ impl Restoration {
     ) -> Result<Option<(Source, ArchiveLookup)>, Error> {
         let Some(latest) = ensemble.latest() else {
             let backup = named_backup(client, ensemble, bootstrap).await?;
-            let source = Source::of(bootstrap, backup.as_ref());
+            let source = Source::of(bootstrap, backup.as_ref()).until(ensemble.until());
+            let named = bootstrap.restore.as_ref().and_then(|it| it.named.resolve(backup.as_ref()).ok());
+            if let Some((archive, until)) = named.zip(ensemble.until()) {
+                return Ok(Some((
+                    source,
+                    Box::pin(self.replay(client, ensemble, archive, until, jobs)).await?,
+                )));
+            }
             return Ok(Some((source, find(client, ensemble, bootstrap, backup).await?)));
         };
         self.latest = Box::pin(LatestBackup::read(client, ensemble, latest, jobs)).await?;
@@ -178,10 +194,12 @@ impl Restoration {
             return Ok(None);
         };
         let archive = latest.archive(chosen);
-        Ok(Some((
-            Source::of_file(&archive),
-            to_check(client, ensemble, archive, Some(&chosen.ensemble_id)).await?,
-        )))
+        let found = match ensemble.until() {
+            Some(until) => Box::pin(self.replay(client, ensemble, archive.clone(), until, jobs)).await?,
+            None => to_check(client, ensemble, archive.clone(), Some(&chosen.ensemble_id)).await?,
+        };
+        let archive = self.replayed.as_ref().map_or(archive, |replayed| latest.archive(replayed));
+        Ok(Some((Source::of_file(&archive), found)))
     }
 
     /// Discards an old failed check together with the search: the store may be back, or a damaged archive removed.
@@ -265,10 +283,14 @@ impl Restoration {
 
     /// Creates the Jobs that find or check the data. Outdated results are deleted first.
     pub async fn check_archive(&self, client: &Client, ensemble: &Ensemble) -> Result<(), Error> {
+        for job in &self.outdated {
+            objects::delete(client, job, Background).await?;
+        }
+        // The size of this Job may follow from one that was just deleted.
+        if let Some(job) = &self.next_replay {
+            return create(client, ensemble, Job::clone(job)).await;
+        }
         if !self.outdated.is_empty() {
-            for job in &self.outdated {
-                objects::delete(client, job, Background).await?;
-            }
             return Ok(());
         }
         if let Some(job) = &self.latest.next_job {
@@ -369,6 +391,8 @@ enum ArchiveLookup {
     },
     /// Servers may still write to the data.
     Changing(String),
+    /// This Job must be created first.
+    Replay(Box<Job>),
     NotYet(String),
     Never(String),
 }

@@ -3,15 +3,13 @@
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
-use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt};
-use zke_api::{NAME_LABEL, StoredArchive};
+use kube::Client;
+use zke_api::StoredArchive;
 use zke_plan::backup::JobState;
 
 use crate::error::Error;
 use crate::job::outcome::{self, JobFailure, Verified};
 use crate::job::{archive, memory, objects, obstacle};
-use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::pod::pod_template::variable;
 
@@ -29,18 +27,11 @@ pub enum Finding {
 /// Returns the image with which the members would load an archive now. While an update waits or has failed, this is not
 /// the image of the spec. The pods of a new ensemble do not count, because they are replaced at once.
 pub async fn image(client: &Client, ensemble: &Ensemble) -> Result<String, Error> {
-    let (names, wanted) = (&ensemble.names, ensemble.image());
+    let wanted = ensemble.image();
     if !ensemble.is_initialized() {
         return Ok(wanted);
     }
-    let api: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
-    let labelled = ListParams::default().labels(&format!("{NAME_LABEL}={}", names.name));
-    let is_member = |pod: &Pod| {
-        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        names.pod_ordinal(&pod.name_any()).is_some() && phase == Some("Running")
-    };
-    let pods =
-        pages::list(&api, &labelled, is_member).await.map_err(Error::kubernetes("listing the pods"))?;
+    let pods = objects::running_members(client, ensemble).await?;
     let mut images = pods.into_iter().filter_map(|pod| objects::server(&pod.spec?)?.image.clone());
     Ok(images.find(|image| *image != wanted).unwrap_or(wanted))
 }
@@ -61,14 +52,18 @@ pub fn pod(ensemble: &Ensemble, archive: &StoredArchive, image: &str) -> PodSpec
 
 /// Observes a check. A failure that each further attempt would repeat counts before the Job has ended.
 pub async fn read(client: &Client, job: &Job) -> Result<Finding, Error> {
-    let pods = objects::pods(client, job).await?;
+    Ok(finding(client, job, &objects::pods(client, job).await?).await)
+}
+
+/// Like [`read`], with the pods of the Job.
+pub async fn finding(client: &Client, job: &Job, pods: &[Pod]) -> Finding {
     let is_interrupted =
         outcome::is_out_of_attempts(job) && pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_some());
-    Ok(match (outcome::state(job), outcome::lasting_failure(&pods)) {
-        (JobState::Succeeded, _) => Finding::Passed(outcome::verified(&pods).map(Box::new)),
-        (JobState::Failed, _) if is_interrupted => Finding::Interrupted(outcome::failure_of(job, &pods)),
-        (JobState::Failed, _) => Finding::Failed(outcome::failure_of(job, &pods)),
+    match (outcome::state(job), outcome::lasting_failure(pods)) {
+        (JobState::Succeeded, _) => Finding::Passed(outcome::verified(pods).map(Box::new)),
+        (JobState::Failed, _) if is_interrupted => Finding::Interrupted(outcome::failure_of(job, pods)),
+        (JobState::Failed, _) => Finding::Failed(outcome::failure_of(job, pods)),
         (_, Some(failure)) => Finding::Failed(failure),
-        (_, None) => Finding::Pending(obstacle::explain(client, job, &pods).await),
-    })
+        (_, None) => Finding::Pending(obstacle::explain(client, job, pods).await),
+    }
 }

@@ -1,9 +1,11 @@
 //! Sizes the Jobs that load the tree of an archive. Pure.
 
-use k8s_openapi::api::core::v1::ResourceRequirements;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
+use kube::api::ObjectMeta;
 use zke_api::Quantity;
 
-use crate::job;
+use crate::job::{self, CONTAINER, outcome};
 use crate::model::ensemble::Ensemble;
 use crate::pod::pod_template;
 
@@ -38,6 +40,27 @@ pub fn resources(ensemble: &Ensemble, tree_bytes: Option<u64>) -> ResourceRequir
         }
     }
     resources
+}
+
+/// Returns a copy of a Job with about twice its memory, if it has run out of memory and a member has more. Between two
+/// backups, the tree can have any size, and a quota may have no room for a Job of the size of a member.
+pub fn enlarged(ensemble: &Ensemble, job: &Job, pods: &[Pod]) -> Option<Job> {
+    outcome::last_failure(pods)
+        .filter(|failure| ["OOMKilled", "MemoryTooSmall"].contains(&&*failure.reason))?;
+    let mut spec = job.spec.clone()?;
+    let container = spec.template.spec.as_mut()?.containers.iter_mut().find(|it| it.name == CONTAINER)?;
+    let limit = |all: &ResourceRequirements| Quantity(all.limits.as_ref()?.get("memory")?.0.clone()).as_u64();
+    let before = limit(container.resources.as_ref()?)?;
+    let larger = resources(ensemble, Some(before.saturating_add(before / 2)));
+    limit(&larger).filter(|after| *after > before)?;
+    container.resources = Some(larger);
+    // The API server has added the uid of the old Job.
+    spec.selector = None;
+    spec.template.metadata.as_mut()?.labels.as_mut()?.retain(|key, _| !key.ends_with("controller-uid"));
+    let ObjectMeta { name, namespace, labels, annotations, owner_references, .. } = job.metadata.clone();
+    let metadata =
+        ObjectMeta { name, namespace, labels, annotations, owner_references, ..ObjectMeta::default() };
+    Some(Job { metadata, spec: Some(spec), status: None })
 }
 
 #[cfg(test)]

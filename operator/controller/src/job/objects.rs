@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use kube::api::{DeleteParams, ListParams, Preconditions, PropagationPolicy};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
-use zke_api::{Restore, StoredArchive, ZkBackup, ZkEnsemble};
+use zke_api::{NAME_LABEL, Restore, StoredArchive, ZkBackup, ZkEnsemble};
 
 use crate::error::Error;
 use crate::job::CONTAINER;
@@ -33,6 +33,18 @@ pub async fn member(client: &Client, ensemble: &Ensemble, name: &str) -> Result<
     let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
     let found = pods.list(&by_name).await.map_err(Error::kubernetes("reading the pod of a member"))?;
     Ok(found.items.into_iter().next())
+}
+
+/// The pods of the members that run.
+pub async fn running_members(client: &Client, ensemble: &Ensemble) -> Result<Vec<Pod>, Error> {
+    let names = &ensemble.names;
+    let api: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
+    let labelled = ListParams::default().labels(&format!("{NAME_LABEL}={}", names.name));
+    let is_member = |pod: &Pod| {
+        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+        names.pod_ordinal(&pod.name_any()).is_some() && phase == Some("Running")
+    };
+    pages::list(&api, &labelled, is_member).await.map_err(Error::kubernetes("listing the pods"))
 }
 
 /// The ensemble, unless it is being deleted.
@@ -80,6 +92,12 @@ pub async fn delete(client: &Client, job: &Job, propagation: PropagationPolicy) 
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
         deleted => deleted.map(drop).map_err(Error::kubernetes(format!("deleting Job {}", job.name_any()))),
     }
+}
+
+/// Replaces a Job by one that may have the same name.
+pub async fn replace(client: &Client, old: &Job, new: &Job) -> Result<(), Error> {
+    delete(client, old, PropagationPolicy::Background).await?;
+    create(client, new).await.map(drop)
 }
 
 /// Returns the image of the leader. It works, while that of the spec may be misspelt.

@@ -14,7 +14,7 @@ pub async fn read(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
     let events = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
     if pods.is_empty() {
         let refusal = newest(&about(&events, job).await, OF_PODS, None)?;
-        return Some(format!("the API server refuses its pod: {}", without_pod(&refusal)));
+        return Some(refused(&refusal));
     }
     let pod = pods.iter().find(|pod| lacks_containers(pod))?;
     let why = newest(&about(&events, pod).await, OF_CONTAINERS, None)?;
@@ -24,6 +24,11 @@ pub async fn read(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
 /// Returns what hinders an unfinished Job, according to its pods and to events.
 pub async fn explain(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
     outcome::blocking_problem(pods, read(client, job, pods).await.as_deref())
+}
+
+/// Describes the refusal of a pod.
+pub fn refused(message: &str) -> String {
+    format!("the API server refuses its pod: {}", without_pod(message))
 }
 
 /// Removes the name of the pod from a message. Each attempt has a pod of another name, which would make the same cause

@@ -15,7 +15,9 @@ use crate::job::CONTAINER;
 pub const IMAGE_TOO_OLD: &str = "ImageTooOld";
 pub const BUCKET_NOT_FOUND: &str = "BucketNotFound";
 /// The reasons with which every further attempt would fail too.
-const LASTING: [&str; 7] = [
+const LASTING: [&str; 9] = [
+    "NotCovered",
+    "DigestMismatch",
     "AccessDenied",
     BUCKET_NOT_FOUND,
     "WrongKey",
@@ -35,6 +37,14 @@ pub struct Verified {
     /// The memory of the tree.
     pub memory_bytes: Option<u64>,
     pub loaded: Option<Loaded>,
+    pub replay: Option<ReplayEnd>,
+}
+
+/// The moment up to which a Job has replayed the archived log.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplayEnd {
+    pub time_ms: i64,
 }
 
 /// The result of loading the tree of an archive.
@@ -293,7 +303,7 @@ pub fn job_failure(reason: &str, message: impl Into<String>) -> JobFailure {
 }
 
 /// Returns the reason if the API server accepts it in a condition, and a general one otherwise.
-fn valid_reason(reason: &str) -> &str {
+pub fn valid_reason(reason: &str) -> &str {
     let begins = reason.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic());
     let is_word = begins && reason.len() <= 128 && reason.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if is_word { reason } else { "BackupFailed" }

@@ -162,6 +162,11 @@ impl Names {
         format!("{}-find-latest-{digest:.8}", self.name)
     }
 
+    /// The Job that replays the log for a new ensemble.
+    pub fn replay_job(&self, digest: &str) -> String {
+        format!("{}-replay-{digest:.12}", self.name)
+    }
+
     /// The Job that restores to a disk. There is one for each chosen disk, because a Job for another disk must never be
     /// mistaken for it.
     pub fn restore_job(&self, disk: MemberId) -> String {

@@ -16,7 +16,14 @@ pub fn token(restore: &ZkRestore) -> String {
     let spec = &restore.spec;
     let backup = spec.source.backup_ref.as_ref().map(|backup| &backup.name);
     let file = spec.source.named_file().map(|archive| archive.file());
-    format!("{}/{}", restore.name_any(), digest(&(backup, file, &spec.path, spec.overwrite)))
+    let what = (backup, file, &spec.path, spec.overwrite);
+    let what = spec.source.until.as_ref().map_or_else(|| digest(&what), |until| digest(&(&what, until)));
+    format!("{}/{what}", restore.name_any())
+}
+
+/// Whether the spec names a backup. Otherwise it has only `until`, and the schedule with `spec.log` names the destination.
+pub fn names_backup(spec: &ZkRestoreSpec) -> bool {
+    spec.source.backup_ref.is_some() || spec.source.named_file().is_some()
 }
 
 /// Returns the name of an object of this ZkRestore, with at most 55 characters. It differs for each uid and `variant`.
@@ -46,7 +53,7 @@ pub fn safety_destination<'a>(
     spec: &'a ZkRestoreSpec,
     checked: &'a CheckedArchive,
 ) -> Option<&'a Destination> {
-    let default = checked.backup.as_ref().map(|_| &checked.archive.destination);
+    let default = spec.source.named_file().is_none().then_some(&checked.archive.destination);
     spec.safety_backup.as_ref().map(|backup| &backup.destination).or(default)
 }
 

@@ -8,7 +8,7 @@ use kube::api::PropagationPolicy::Background;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::RestorePhase::{Failed, Pending};
-use zke_api::{CheckedArchive, NAME_LABEL, Quantity, StoredArchive, ZkRestore};
+use zke_api::{CheckedArchive, NAME_LABEL, Quantity, StoredArchive, ZkRestore, ZkRestoreStatus};
 
 use crate::error::Error;
 use crate::job::check::{self, Finding};
@@ -18,7 +18,7 @@ use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::restores::{object_name, version_without_restore_in_place};
 use crate::restore::verdict::{Stop, Verdict};
-use crate::restore::{jobs, measure};
+use crate::restore::{jobs, measure, moment};
 
 /// The size of a volume as a multiple of the archive, for servers that do not report the size that they need.
 const VOLUME_PER_ARCHIVE: u64 = 4;
@@ -30,6 +30,7 @@ pub async fn check(
     client: &Client,
     restore: &ZkRestore,
     ensemble: &Ensemble,
+    status: &mut ZkRestoreStatus,
 ) -> Result<(CheckedArchive, Job), Stop> {
     if let Some(version) = version_without_restore_in_place(&ensemble.status) {
         return Err(refusal(
@@ -38,7 +39,7 @@ pub async fn check(
         ));
     }
     let backup = jobs::named_backup(client, restore).await?;
-    let mut archive = jobs::archive(client, restore, backup.as_ref()).await?;
+    let mut archive = moment::archive(client, restore, ensemble, backup.as_ref(), status).await?;
     archive.memory_bytes =
         measure::tree_bytes(client, restore, ensemble, &archive).await?.map_err(|it| failed(&it))?;
     let image = check::image(client, ensemble).await?;

@@ -57,6 +57,10 @@ pub async fn create(
     name: &str,
     pod: PodSpec,
 ) -> Result<Job, Error> {
+    objects::create(client, &build(restore, ensemble, name, pod)).await
+}
+
+pub fn build(restore: &ZkRestore, ensemble: &Ensemble, name: &str, pod: PodSpec) -> Job {
     let (names, restore_name) = (&ensemble.names, restore.name_any());
     let outline = Outline {
         label: Some((RESTORE_LABEL, &restore_name)),
@@ -64,7 +68,7 @@ pub async fn create(
         kept_s: Some(KEPT_S),
         ..Outline::new(name.to_owned(), "zkd-restore-in-place", &names.namespace, &names.name)
     };
-    objects::create(client, &outline.build(Some(ensemble), pod)).await
+    outline.build(Some(ensemble), pod)
 }
 
 /// Returns what an unfinished Job does, and what hinders it.

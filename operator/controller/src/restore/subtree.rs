@@ -14,7 +14,7 @@ use crate::model::names::ADMIN_PORT;
 use crate::model::restores::{object_name, token};
 use crate::pod::pod_template::TLS_PATH;
 use crate::restore::verdict::{Stop, Verdict, admit};
-use crate::restore::{jobs, measure};
+use crate::restore::{jobs, measure, moment};
 
 /// The number of differing nodes that a message names. The status has more.
 const NAMED_MAX: usize = 5;
@@ -26,14 +26,20 @@ pub async fn advance(
     ensemble: &Ensemble,
     status: &mut ZkRestoreStatus,
 ) -> Result<Verdict, Stop> {
-    let job = find_or_start(client, restore, path, ensemble).await?;
+    let job = find_or_start(client, restore, path, ensemble, status).await?;
     let pods = objects::pods(client, &job).await?;
     status.subtree = outcome::field(&pods, "subtree");
     Ok(match (&status.subtree, outcome::state(&job)) {
         (Some(result), _) => success(result, path),
         (None, JobState::Failed) => {
             let failure = outcome::failure_of(&job, &pods);
-            let advice = "Nodes that were already restored stay. To continue, delete this ZkRestore and create it again";
+            // Another replay has another checksum, so it cannot continue under the same token.
+            let again = if status.replayed.is_some() {
+                "create a ZkRestore with another name"
+            } else {
+                "delete this ZkRestore and create it again"
+            };
+            let advice = format!("Nodes that were already restored stay. To continue, {again}");
             Verdict::new(Failed, &failure.reason, format!("{}. {advice}", failure.message))
         }
         (None, JobState::Succeeded) => {
@@ -56,6 +62,7 @@ async fn find_or_start(
     restore: &ZkRestore,
     path: &str,
     ensemble: &Ensemble,
+    status: &mut ZkRestoreStatus,
 ) -> Result<Job, Stop> {
     let (namespace, name) = (&ensemble.names.namespace, object_name(restore, "subtree", ""));
     if let Some(job) = objects::job(client, namespace, &name).await? {
@@ -67,31 +74,52 @@ async fn find_or_start(
         Verdict::new(Pending, "EnsembleNotAvailable", "waiting until the ensemble serves clients")
     })?;
     let backup = jobs::named_backup(client, restore).await?;
-    // A finished ZkRestore may be created again after its backup has expired. A Job recognizes that without an archive.
-    if backup.is_none() && restore.spec.source.backup_ref.is_some() && !restore.spec.dry_run {
-        let name = object_name(restore, "lookup", "");
-        match objects::job(client, namespace, &name).await? {
-            Some(job) if outcome::state(&job) == JobState::Succeeded => return Ok(job),
-            Some(_) => {}
-            None => {
-                let none = StoredArchive {
-                    destination: Destination::default(),
-                    path: "none".to_owned(),
-                    sha256: None,
-                    writer: None,
-                    memory_bytes: None,
-                };
-                jobs::create(client, restore, ensemble, &name, pod(restore, path, ensemble, member, &none))
-                    .await?;
+    let archive = moment::archive(client, restore, ensemble, backup.as_ref(), status).await;
+    // A finished ZkRestore may be created again after its backup or its moment has expired.
+    let lacks_backup = archive.is_err() && backup.is_none() && restore.spec.source.backup_ref.is_some();
+    let lacks_moment =
+        restore.spec.source.until.is_some() && matches!(&archive, Err(Stop::Verdict(it)) if it.is_final());
+    if (lacks_backup || lacks_moment) && !restore.spec.dry_run {
+        let job = lookup(client, restore, path, ensemble, member).await?;
+        match outcome::state(&job) {
+            JobState::Succeeded => return Ok(job),
+            JobState::Active
+                if lacks_moment && outcome::last_failure(&objects::pods(client, &job).await?).is_none() =>
+            {
+                let message = jobs::describe(&job, "asks whether this restore has already run", None);
+                return Err(Verdict::new(Pending, "Replaying", message).into());
             }
+            _ => {}
         }
     }
-    let archive = jobs::archive(client, restore, backup.as_ref()).await?;
+    let archive = archive?;
     // The Job runs even for an unreadable archive, because it needs none if the restore is already done.
     let tree_bytes = measure::tree_bytes(client, restore, ensemble, &archive).await?.unwrap_or(Some(0));
     let mut pod = pod(restore, path, ensemble, member, &archive);
     pod.containers[0].resources = Some(job::memory::resources(ensemble, tree_bytes));
     Ok(jobs::create(client, restore, ensemble, &name, pod).await?)
+}
+
+/// Returns a Job without an archive. It succeeds only if the members have recorded this restore as finished.
+async fn lookup(
+    client: &Client,
+    restore: &ZkRestore,
+    path: &str,
+    ensemble: &Ensemble,
+    member: &str,
+) -> Result<Job, Stop> {
+    let name = object_name(restore, "lookup", "");
+    if let Some(job) = objects::job(client, &ensemble.names.namespace, &name).await? {
+        return Ok(job);
+    }
+    let none = StoredArchive {
+        destination: Destination::default(),
+        path: "none".to_owned(),
+        sha256: None,
+        writer: None,
+        memory_bytes: None,
+    };
+    Ok(jobs::create(client, restore, ensemble, &name, pod(restore, path, ensemble, member, &none)).await?)
 }
 
 fn pod(

@@ -32,6 +32,10 @@ impl Verdict {
         Self::new(Rejected, "EnsembleNotRunning", message)
     }
 
+    pub fn is_final(&self) -> bool {
+        self.phase.is_final()
+    }
+
     pub fn write(&self, status: &mut ZkRestoreStatus, now: Timestamp) {
         status.phase = self.phase;
         let progress = match self.phase {

@@ -31,7 +31,7 @@ pub async fn advance(
         return Ok(follow(record, ensemble));
     }
     admit(&restore.spec, ensemble)?;
-    let (checked, job) = check::check(client, restore, ensemble).await?;
+    let (checked, job) = check::check(client, restore, ensemble, status).await?;
     let checked = status.checked.insert(checked);
     if let Some(destination) = permit(&restore.spec, checked, ensemble, now)? {
         jobs::require(client, restore, destination, "the safety backup cannot be made").await?;

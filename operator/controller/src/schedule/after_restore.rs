@@ -1,7 +1,7 @@
-//! Decides on the extra backup after a restore or a recovery. Pure.
+//! Decides on the extra backup after a restore, a recovery, or the begin of a chain of the log. Pure.
 //!
-//! Until that backup exists, the latest one at the destination holds the tree that the user has rejected. Nothing is
-//! recorded: the backup is due as long as the schedule has none of the present data.
+//! Until that backup exists, the latest one at the destination holds the tree that the user has rejected, and no replay
+//! can use the chain. Nothing is recorded: the backup is due as long as the schedule has none of the present data.
 
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
@@ -15,7 +15,8 @@ const AFTER_FAILURE: SignedDuration = SignedDuration::from_mins(15);
 /// Returns the earliest time for the extra backup, if one is needed and can be made.
 pub fn due(schedule: &ZkBackupSchedule, observation: &Observation) -> Option<Timestamp> {
     let ensemble = &observation.ensemble;
-    let since = replaced(ensemble).max(observation.subtree_restored)?;
+    let chain = observation.log.chain().map(|chain| chain.since.0);
+    let since = replaced(ensemble).max(observation.subtree_restored).max(chain)?;
     let is_covered = observation.backups.iter().filter_map(|backup| backup.status.as_ref()).any(|status| {
         status.phase == Some(BackupPhase::Succeeded)
             && status.ensemble_id == ensemble.ensemble_id

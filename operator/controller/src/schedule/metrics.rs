@@ -1,6 +1,6 @@
 //! Exports, for each schedule, the newest slot (scheduled time) whose backup should be complete. One alert can then
 //! cover hourly and weekly schedules, and those that have never succeeded. Also exports whether a changed spec
-//! will delete backups, and the result of the last verification.
+//! will delete backups, the result of the last verification, and the end of the archived log.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use zke_api::{ZkBackupSchedule, condition};
 use zke_plan::{Cron, time_zone};
 
 use crate::runtime::metrics::watched::{Gauge, Sample};
+use crate::schedule::log::archived_until;
 use crate::schedule::verify::{last, verdict};
 
 pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[
@@ -54,6 +55,15 @@ pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[
         labels: &["ensemble", "schedule"],
         samples: |schedule, _| {
             Vec::from_iter(last(schedule).map(|last| sample(schedule, last.completion_time.0.as_second())))
+        },
+        unparsed: |_, _| Vec::new(),
+    },
+    Gauge {
+        name: "zke_operator_log_archived_timestamp_seconds",
+        help: "The time up to which all writes can be restored from the archived log of a schedule",
+        labels: &["ensemble", "schedule"],
+        samples: |schedule, _| {
+            Vec::from_iter(archived_until(schedule).map(|time| sample(schedule, time.as_second())))
         },
         unparsed: |_, _| Vec::new(),
     },

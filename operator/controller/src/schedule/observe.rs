@@ -19,6 +19,7 @@ use crate::error::Error;
 use crate::job::outcome::{BUCKET_NOT_FOUND, JobFailure, job_failure};
 use crate::job::{destination, restores};
 use crate::kubernetes::{finalizers, pages};
+use crate::schedule::log;
 use crate::schedule::ownership::{follows_template, is_linked, is_own};
 
 /// The result of the observation.
@@ -41,6 +42,8 @@ pub struct Observation {
     pub ensemble: ZkEnsembleStatus,
     /// The time at which a ZkRestore last changed a subtree of the ensemble.
     pub subtree_restored: Option<jiff::Timestamp>,
+    /// The archiver. The reconciler sets this after its step.
+    pub log: log::State,
 }
 
 impl Observation {
@@ -88,7 +91,17 @@ impl Observation {
                 format!("there is no ZkEnsemble {}", schedule.spec.ensemble_ref.name),
             ))
         };
-        Ok(Self { backups, others, referenced, hibernates, missing, inherited, ensemble, subtree_restored })
+        Ok(Self {
+            backups,
+            others,
+            referenced,
+            hibernates,
+            missing,
+            inherited,
+            ensemble,
+            subtree_restored,
+            log: log::State::Unwanted,
+        })
     }
 
     /// Returns the failure of the last backup, if it did not find the bucket of the template. Only Jobs reach buckets.
@@ -108,20 +121,23 @@ impl Observation {
     }
 
     /// Returns the `expired` backups that may be deleted now. The archives of a place are removed one at a time, because
-    /// each needs a pod, and many pods could use up the quota of the members. A removal does not count while it waits for a
-    /// restore, or after its time limit.
+    /// each needs a pod, and many pods could use up the quota of the members.
     pub fn removable(&self, expired: &[String], now: jiff::Timestamp) -> Vec<&ZkBackup> {
-        let needs_pod = |backup: &&ZkBackup| finalizers::has(*backup, ARTIFACT_FINALIZER);
-        let removing = self.others.iter().filter(needs_pod).filter(|backup| {
-            let (since, status) = (backup.metadata.deletion_timestamp.as_ref(), backup.status.as_ref());
-            since.is_some_and(|since| now.duration_since(since.0).as_secs() <= REMOVAL_LIMIT_S)
-                && !status.is_some_and(|status| condition::is_true(&status.conditions, condition::IN_USE))
-        });
         let place = |backup: &ZkBackup| backup.spec.destination.to_string();
-        let mut busy: BTreeSet<_> = removing.map(place).collect();
+        let mut busy: BTreeSet<_> = self.removing(now).map(place).collect();
         let expired: BTreeSet<_> = expired.iter().collect();
         let expired = self.backups.iter().filter(|backup| expired.contains(&backup.name_any()));
         expired.filter(|backup| !needs_pod(backup) || busy.insert(place(backup))).collect()
+    }
+
+    /// Returns the backups whose archives are being removed. A removal does not count while it waits for a restore, or
+    /// after its time limit.
+    pub fn removing(&self, now: jiff::Timestamp) -> impl Iterator<Item = &ZkBackup> {
+        self.others.iter().filter(|backup| needs_pod(backup)).filter(move |backup| {
+            let (since, status) = (backup.metadata.deletion_timestamp.as_ref(), backup.status.as_ref());
+            since.is_some_and(|since| now.duration_since(since.0).as_secs() <= REMOVAL_LIMIT_S)
+                && !status.is_some_and(|status| condition::is_true(&status.conditions, condition::IN_USE))
+        })
     }
 
     /// Returns the newest backup that has ended, and its result.
@@ -180,6 +196,10 @@ pub fn split(
 /// creates for an old slot does not replace newer ones.
 fn retention_time(backup: &ZkBackup, ended: jiff::Timestamp) -> jiff::Timestamp {
     slot_of(&backup.name_any()).map_or(ended, |slot| slot.min(ended))
+}
+
+fn needs_pod(backup: &ZkBackup) -> bool {
+    finalizers::has(backup, ARTIFACT_FINALIZER)
 }
 
 fn outcome(backup: &ZkBackup) -> Outcome {

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::job::outcome::job_failure;
 use crate::kubernetes::events::event;
 use crate::schedule::observe::Observation;
-use crate::schedule::rules;
+use crate::schedule::{log, rules};
 
 /// Returns the status after the action `turn` was carried out. `next` is the next scheduled time.
 pub fn next(
@@ -58,6 +58,7 @@ pub fn next(
         ("Scheduled", "backups are made as scheduled")
     };
     let problem = finalizer_error.map(|error| job_failure(error.reason(), error.chain()));
+    let problem = problem.or_else(|| observation.log.refusal());
     match problem.or_else(|| observation.missing.clone()).or_else(|| observation.missing_bucket(schedule)) {
         Some(problem) => report.set(condition::READY, false, &problem.reason, problem.message),
         None => report.set(condition::READY, true, reason, message.to_owned()),
@@ -119,6 +120,7 @@ pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupSchedu
         condition::FAILING,
         condition::DELETION_PENDING,
         condition::VERIFIED,
+        condition::LOG_ARCHIVED,
         condition::UNMANAGED_BACKUPS,
         condition::STARTED_EMPTY,
     ] {
@@ -127,8 +129,10 @@ pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupSchedu
         };
         match (find(before), find(after)) {
             (old, Some(new)) if old.as_ref().is_none_or(|old| differs(old, &new)) => {
-                let good = [condition::READY, condition::VERIFIED].contains(&type_) && new.status != "False"
-                    || type_ == condition::UNMANAGED_BACKUPS;
+                let good = [condition::READY, condition::VERIFIED, condition::LOG_ARCHIVED].contains(&type_)
+                    && new.status != "False"
+                    || type_ == condition::UNMANAGED_BACKUPS
+                    || log::EXPECTED.contains(&&*new.reason);
                 let type_of_event = if good { EventType::Normal } else { EventType::Warning };
                 news.push(event(type_of_event, &new.reason, new.message));
             }
@@ -243,6 +247,7 @@ status:
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            log: Default::default(),
         }
     }
 

@@ -1,9 +1,11 @@
-//! A Job lists the destination of a schedule, to find the backups that the schedule does not manage.
+//! A Job lists the destination of a schedule, to find the backups that the schedule does not manage, and the periods
+//! that can be restored.
 //!
 //! A schedule has at most one such Job. It changes nothing, and is deleted after its result is in the status.
 
 mod report;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -11,14 +13,16 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::PropagationPolicy;
 use kube::{Client, Resource, ResourceExt};
-use zke_api::{Destination, SCHEDULE_LABEL, Survey, ZkBackupSchedule, condition};
+use serde_json::Value;
+use zke_api::{Destination, Period, SCHEDULE_LABEL, Survey, ZkBackupSchedule, condition};
 use zke_plan::backup::JobState;
 
 use crate::error::{Error, Kind};
 use crate::job::outcome::{self, IMAGE_TOO_OLD, JobFailure, job_failure};
 use crate::job::outline::Outline;
 use crate::job::{self, Mount, REPORT_PATH, archive, check, objects, obstacle};
-use crate::model::ensemble::Ensemble;
+use crate::model::ensemble::{Ensemble, version_before_0_3};
+use crate::schedule::log;
 use crate::schedule::observe::Observation;
 use crate::text::digest;
 
@@ -29,6 +33,8 @@ const TIME_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// The longest time between two listings, and that after a failure.
 const INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 const AFTER_FAILURE: SignedDuration = SignedDuration::from_hours(1);
+/// With `spec.log`, a new period is unknown until a listing succeeds.
+const AFTER_FAILURE_WITH_LOG: SignedDuration = SignedDuration::from_mins(6);
 /// The pause while the Job exists. No watch reports its end.
 const WHILE_RUNNING: Duration = Duration::from_secs(2);
 /// The number of backups in one argument. Linux limits each argument to 128 KiB.
@@ -40,7 +46,7 @@ pub enum State {
     /// The servers cannot list a destination.
     Unsupported(JobFailure),
     Running,
-    Ended(Survey, Option<JobFailure>),
+    Ended(Survey, Result<Vec<Period>, JobFailure>),
 }
 
 impl State {
@@ -64,7 +70,7 @@ impl State {
                 return Self::Idle;
             }
             let survey = Survey { time: Time(now), revision: revision(schedule, observation), found: None };
-            Self::Ended(survey, Some(job_failure(error.reason(), error.chain())))
+            Self::Ended(survey, Err(job_failure(error.reason(), error.chain())))
         })
     }
 
@@ -98,9 +104,7 @@ async fn step(
     if !is_due {
         return Ok(State::Idle);
     }
-    let mut versions = observation.ensemble.members.iter().filter_map(|member| member.version.as_deref());
-    if let Some(version) = versions.find(|version| version.starts_with("0.1.") || version.starts_with("0.2."))
-    {
+    if let Some(version) = version_before_0_3(&observation.ensemble) {
         let message = format!("servers of {version} cannot do that. Upgrade the ensemble");
         return Ok(State::Unsupported(job_failure(IMAGE_TOO_OLD, message)));
     }
@@ -122,7 +126,8 @@ fn is_due(
 ) -> bool {
     let has_begun = condition::is_true(&observation.ensemble.conditions, condition::INITIALIZED);
     let is_stopped = schedule.spec.suspend || observation.hibernates || observation.missing.is_some();
-    if !has_begun || is_stopped || observation.active().is_some() {
+    if !has_begun || observation.log.is_awaited(schedule, now) || is_stopped || observation.active().is_some()
+    {
         return false;
     }
     let Some(last) = last(schedule).filter(|last| last.revision == revision(schedule, observation)) else {
@@ -131,7 +136,8 @@ fn is_due(
     let success = observation.newest_success().and_then(|backup| backup.status.as_ref()?.start_time.as_ref());
     let removes = !expired.is_empty()
         || observation.others.iter().any(|backup| backup.metadata.deletion_timestamp.is_some());
-    let interval = if last.found.is_some() { INTERVAL } else { AFTER_FAILURE };
+    let after_failure = if schedule.spec.log.is_some() { AFTER_FAILURE_WITH_LOG } else { AFTER_FAILURE };
+    let interval = if last.found.is_some() { INTERVAL } else { after_failure };
     now.duration_since(last.time.0).abs() >= interval
         || !removes && success.is_some_and(|start| start.0 > last.time.0)
 }
@@ -139,7 +145,9 @@ fn is_due(
 async fn observe(client: &Client, job: &Job, survey: Survey, now: Timestamp) -> Result<State, Error> {
     let pods = objects::pods(client, job).await?;
     if let Some(found) = outcome::field(&pods, "survey") {
-        return Ok(State::Ended(Survey { found: Some(found), ..survey }, None));
+        let report: Value = outcome::field(&pods, "survey").unwrap_or_default();
+        let periods = report["periods"].as_array().into_iter().flatten().filter_map(period).collect();
+        return Ok(State::Ended(Survey { found: Some(found), ..survey }, Ok(periods)));
     }
     let failure = match (outcome::state(job), outcome::lasting_failure(&pods)) {
         (_, Some(failure)) => failure,
@@ -156,7 +164,18 @@ async fn observe(client: &Client, job: &Job, survey: Survey, now: Timestamp) -> 
             )
         }
     };
-    Ok(State::Ended(survey, Some(failure)))
+    Ok(State::Ended(survey, Err(failure)))
+}
+
+/// Reads a period of the report. Its start is rounded up, so that the time in the status can be restored.
+fn period(listed: &Value) -> Option<Period> {
+    let from = log::time(listed["fromMs"].as_i64()?.saturating_add(999));
+    Some(Period {
+        until: log::time(listed["untilMs"].as_i64()?).max(from.clone()),
+        from,
+        ensemble_id: listed["ensembleID"].as_str()?.to_owned(),
+        chain: listed["chain"].as_str()?.to_owned(),
+    })
 }
 
 fn build(
@@ -201,7 +220,19 @@ fn job_name(schedule: &ZkBackupSchedule) -> String {
 }
 
 fn revision(schedule: &ZkBackupSchedule, observation: &Observation) -> String {
-    digest(&(&schedule.spec.template.destination, &observation.ensemble.ensemble_id))
+    let listed = (&schedule.spec.template.destination, &observation.ensemble.ensemble_id);
+    if schedule.spec.log.is_none() {
+        return digest(&listed);
+    }
+    // The periods begin later after the oldest backup of an ensemble id was removed.
+    let mut oldest = BTreeMap::new();
+    for backup in observation.backups.iter().chain(&observation.others) {
+        if let Some(artifact) = backup.status.as_ref().and_then(|status| status.artifact.as_ref()) {
+            let index = oldest.entry(&artifact.ensemble_id).or_insert((artifact.index, &artifact.path));
+            *index = (artifact.index, &artifact.path).min(*index);
+        }
+    }
+    digest(&(listed, oldest))
 }
 
 fn last(schedule: &ZkBackupSchedule) -> Option<&Survey> {

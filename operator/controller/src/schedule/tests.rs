@@ -84,6 +84,7 @@ fn a_change_of_the_spec_starts_no_backup_for_a_time_that_was_not_scheduled() {
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            log: Default::default(),
             hibernates: false,
         };
         turn(&timetable(&schedule.spec).unwrap(), &progress(&schedule, &observation), at("05:00:00"))
@@ -109,6 +110,7 @@ fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            log: Default::default(),
             hibernates,
         };
         let timetable = timetable(&schedule(more).spec).unwrap();
@@ -142,6 +144,7 @@ fn backups_that_a_user_adds_neither_replace_nor_hold_those_of_the_schedule() {
         inherited: Default::default(),
         ensemble: Default::default(),
         subtree_restored: None,
+        log: Default::default(),
         hibernates: false,
     };
     let deleted = |added: ZkBackup| backups_to_delete(&schedule, &hourly, &with(added), at("05:30:00"));
@@ -191,6 +194,7 @@ fn no_backup_expires_by_age_while_the_schedule_is_suspended() {
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            log: Default::default(),
             hibernates: false,
         };
         backups_to_delete(&schedule, &timetable(&schedule.spec).unwrap(), &observation, at("23:00:00"))

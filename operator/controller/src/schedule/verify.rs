@@ -1,4 +1,4 @@
-//! `spec.verify`: a Job loads the tree of the newest successful backup.
+//! `spec.verify`: a Job loads the tree of the newest successful backup. With `spec.log`, it also replays the log.
 //!
 //! A schedule has at most one such Job. It is deleted after its result is in the status.
 
@@ -15,17 +15,17 @@ use zke_api::{SCHEDULE_LABEL, Verification, ZkBackup, ZkBackupSchedule, ZkBackup
 
 use crate::error::{Error, Kind};
 use crate::job::check::{self, Finding};
-use crate::job::outcome::{IMAGE_TOO_OLD, JobFailure, Loaded, job_failure};
+use crate::job::outcome::{IMAGE_TOO_OLD, JobFailure, Loaded, ReplayEnd, job_failure};
 use crate::job::outline::{DEADLINE_S, Outline};
-use crate::job::{destination, objects};
+use crate::job::{destination, memory, objects, replay};
 use crate::model::ensemble::Ensemble;
+use crate::pod::pod_template::variable;
+use crate::schedule::log;
 
 /// Annotation on the Job: the name of the ZkBackup.
 const BACKUP_ANNOTATION: &str = "zkensemble.dev/verifies";
 /// Annotation on the Job: the time of the previous result. It differs from the status after its own result is recorded.
 const PREVIOUS_ANNOTATION: &str = "zkensemble.dev/previous-result";
-/// The time limit, which is also that of a restore.
-const TIME_MAX: SignedDuration = SignedDuration::from_secs(DEADLINE_S);
 /// The longest time until a failed verification is repeated.
 const AFTER_FAILURE: Duration = Duration::from_secs(3_600);
 /// The pause while the Job exists. No watch reports its end.
@@ -41,7 +41,7 @@ pub enum State {
     },
     Ended {
         backup: String,
-        result: Result<Loaded, JobFailure>,
+        result: Result<(Loaded, Option<ReplayEnd>), JobFailure>,
     },
 }
 
@@ -66,9 +66,9 @@ impl State {
         })
     }
 
-    /// Whether the Job needs the archive of this backup.
-    pub fn reads(&self, name: &str) -> bool {
-        matches!(self, Self::Running { backup, .. } if backup == name)
+    /// Whether the Job may need the archive of this backup.
+    pub fn reads(&self, schedule: &ZkBackupSchedule, name: &str) -> bool {
+        matches!(self, Self::Running { backup, .. } if backup == name || schedule.spec.log.is_some())
     }
 
     /// Returns the longest time until the next step.
@@ -92,7 +92,7 @@ impl State {
             |message| Condition { status: "Unknown".to_owned(), ..said(false, "NotVerifiedYet", message) };
         let next = match (self, verdict(schedule)) {
             (Self::Ended { backup, result }, _) => {
-                let loaded = result.as_ref().ok();
+                let loaded = result.as_ref().ok().map(|(loaded, _)| loaded);
                 status.last_verification = Some(Verification {
                     backup: backup.clone(),
                     completion_time: Time(now),
@@ -100,11 +100,14 @@ impl State {
                     nodes: loaded.map(|loaded| loaded.nodes),
                 });
                 match result {
-                    Ok(Loaded { nodes, seconds }) => said(
-                        true,
-                        "Verified",
-                        format!("{backup}: {nodes} nodes were loaded in {seconds:.2} seconds"),
-                    ),
+                    Ok((Loaded { nodes, seconds }, end)) => {
+                        let mut message =
+                            format!("{backup}: {nodes} nodes were loaded in {seconds:.2} seconds");
+                        message.extend(end.map(|end| {
+                            format!(", and the log was replayed up to {}", log::time(end.time_ms).0)
+                        }));
+                        said(true, "Verified", message)
+                    }
                     Err(failure) => said(false, &failure.reason, format!("{backup}: {}", failure.message)),
                 }
             }
@@ -147,7 +150,7 @@ async fn step(
         let is_unread = job.annotations().get(PREVIOUS_ANNOTATION) == Some(&previous(schedule));
         if is_unread
             && schedule.spec.verify.is_some()
-            && let Some(state) = observe(client, &job, now).await?
+            && let Some(state) = observe(client, schedule, &job, now).await?
         {
             return Ok(state);
         }
@@ -169,7 +172,11 @@ async fn step(
     else {
         return Ok(State::Idle(None));
     };
-    let pod = check::pod(&ensemble, &archive, &check::image(client, &ensemble).await?);
+    let mut pod = check::pod(&ensemble, &archive, &check::image(client, &ensemble).await?);
+    pod.containers[0]
+        .env
+        .get_or_insert_default()
+        .extend(schedule.spec.log.map(|_| variable("ZKD_VERIFY_REPLAY", "true")));
     objects::create(client, &build(schedule, &ensemble, &backup, pod)).await?;
     Ok(State::Running { backup, problem: None })
 }
@@ -189,22 +196,42 @@ fn time_until_due(schedule: &ZkBackupSchedule, newest: &str, now: Timestamp) -> 
 }
 
 /// Returns the state of the Job. `None` if its report was deleted with its pod.
-async fn observe(client: &Client, job: &Job, now: Timestamp) -> Result<Option<State>, Error> {
+async fn observe(
+    client: &Client,
+    schedule: &ZkBackupSchedule,
+    job: &Job,
+    now: Timestamp,
+) -> Result<Option<State>, Error> {
     let backup = job.annotations().get(BACKUP_ANNOTATION).cloned().unwrap_or_default();
-    let result = match check::read(client, job).await? {
+    let pods = objects::pods(client, job).await?;
+    if schedule.spec.log.is_some()
+        && let Some(ensemble) =
+            objects::ensemble(client, &job.namespace().unwrap_or_default(), &schedule.spec.ensemble_ref.name)
+                .await?
+        && let Some(larger) = memory::enlarged(&ensemble, job, &pods)
+    {
+        objects::replace(client, job, &larger).await?;
+        return Ok(Some(State::Running { backup, problem: None }));
+    }
+    let result = match check::finding(client, job, &pods).await {
         Finding::Passed(None) => return Ok(None),
         Finding::Passed(Some(report)) => {
             let message =
                 "its checksums are correct, but this version cannot load its tree: upgrade the ensemble";
-            report.loaded.ok_or_else(|| job_failure(IMAGE_TOO_OLD, message))
+            report
+                .loaded
+                .map(|loaded| (loaded, report.replay))
+                .ok_or_else(|| job_failure(IMAGE_TOO_OLD, message))
         }
         Finding::Failed(failure) | Finding::Interrupted(failure) => Err(failure),
         Finding::Pending(problem) => {
-            if job.creation_timestamp().is_none_or(|created| now.duration_since(created.0) < TIME_MAX) {
+            let limit =
+                if problem.is_some() { SignedDuration::from_secs(DEADLINE_S) } else { time_max(schedule) };
+            if job.creation_timestamp().is_none_or(|created| now.duration_since(created.0) < limit) {
                 return Ok(Some(State::Running { backup, problem }));
             }
             let cause = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
-            Err(job_failure("DeadlineExceeded", format!("its tree was not loaded within an hour{cause}")))
+            Err(job_failure("DeadlineExceeded", format!("its tree was not loaded within {limit:#}{cause}")))
         }
     };
     Ok(Some(State::Ended { backup, result }))
@@ -217,10 +244,15 @@ fn build(schedule: &ZkBackupSchedule, ensemble: &Ensemble, backup: &str, pod: Po
         annotations: annotations.map(|(key, value)| (key.to_owned(), value)).into(),
         owner: schedule.controller_owner_ref(&()),
         // At this deadline Kubernetes deletes the pod, which shows the cause of the delay. So it is after our own.
-        deadline_s: TIME_MAX.as_secs() + 60,
+        deadline_s: time_max(schedule).as_secs() + 60,
         ..Outline::new(job_name(schedule), "zkd-verify", &ensemble.names.namespace, &ensemble.names.name)
     }
     .build(Some(ensemble), pod)
+}
+
+/// Returns the time limit, which is also that of a restore.
+fn time_max(schedule: &ZkBackupSchedule) -> SignedDuration {
+    SignedDuration::from_secs(if schedule.spec.log.is_some() { replay::DEADLINE_S } else { DEADLINE_S })
 }
 
 fn job_name(schedule: &ZkBackupSchedule) -> String {

@@ -47,6 +47,12 @@ impl Source {
         Self { named, backup_uid: None, names_backup: false }
     }
 
+    /// Adds the moment, if the spec names one.
+    pub fn until(mut self, moment: Option<&str>) -> Self {
+        self.named.extend(moment.map(|moment| format!("#{moment}")));
+        self
+    }
+
     /// Returns the mark for claims. `None` while it is not known, because the ZkBackup does not exist.
     pub fn mark(&self) -> Option<String> {
         match &self.backup_uid {

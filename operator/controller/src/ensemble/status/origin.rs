@@ -34,6 +34,12 @@ pub(super) fn next(
         }
         _ => return known,
     }
+    if let Some(tree) = &observation.restoration.replayed {
+        let (time, zxid, age) = (tree.time.0, &tree.zxid, age(tree.time.0, now));
+        let data =
+            format!("with the tree of {time:.0} and zxid {zxid} from the archived log, which was {age} old");
+        return Some(Origin { backup: Some(tree.clone()), ..origin(OriginSource::Backup, &data) });
+    }
     Some(match (&ensemble.spec.bootstrap, ensemble.latest(), &observation.restoration.latest.chosen) {
         (None, ..) => origin(OriginSource::Empty, "empty"),
         (_, Some(latest), None) => origin(

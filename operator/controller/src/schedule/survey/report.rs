@@ -22,12 +22,13 @@ impl State {
             condition(type_, true, reason, message, generation, Time(now))
         };
         match self {
-            Self::Unsupported(failure) | Self::Ended(_, Some(failure)) => {
+            Self::Unsupported(failure) | Self::Ended(_, Err(failure)) => {
                 let message = format!("cannot list the backups at the destination: {}", failure.message);
                 let said = holds(UNMANAGED_BACKUPS, &failure.reason, message);
                 condition::set(conditions, Condition { status: "Unknown".to_owned(), ..said });
             }
-            Self::Ended(Survey { found: Some(found), .. }, None) => {
+            Self::Ended(Survey { found: Some(found), .. }, Ok(periods)) => {
+                status.log.iter_mut().for_each(|log| log.periods.clone_from(periods));
                 for (type_, count, reason, message) in [
                     (UNMANAGED_BACKUPS, found.unmanaged, "NotInRetention", unmanaged(schedule, found)),
                     (STARTED_EMPTY, found.earlier, "EarlierBackupsExist", started_empty(schedule, found)),

@@ -7,12 +7,13 @@ use zke_admin::v1::{DiskState, LeaderStatusResponse, Member, Progress, Role, Sta
 use zke_api::{TEMPLATE_ANNOTATION, ZkEnsemble};
 
 use super::store::{self, Store};
-use crate::ensemble::admin::fake_members::ANSWERS;
+use crate::admin::fake_members::ANSWERS;
 use crate::ensemble::reconcile::Ensembles;
 use crate::model::ensemble::Ensemble;
 use crate::restore::Restores;
 use crate::runtime::driver::Reconciler;
 use crate::runtime::fake_context;
+use crate::schedule::Schedules;
 
 const ENSEMBLE: &str = "zkensembles/zk";
 const SET: &str = "statefulsets/zk";
@@ -109,10 +110,19 @@ impl Cluster {
 
     /// Returns the cluster after one reconciliation of this ZkRestore.
     pub async fn round_of_restore(&self, key: &str) -> Self {
+        self.round_of(Restores, key).await
+    }
+
+    pub async fn round_of_schedule(&self, key: &str) -> Self {
+        self.set_answers();
+        self.round_of(Schedules::default(), key).await
+    }
+
+    async fn round_of(&self, reconciler: impl Reconciler, key: &str) -> Self {
         let store = Arc::new(Mutex::new(self.store.clone()));
         let context = fake_context(store::client(store.clone())).await;
-        let restore = from_value(self.store.objects[key].clone()).unwrap();
-        Box::pin(Restores.reconcile(&context, &restore)).await.map(drop).unwrap();
+        let object = from_value(self.store.objects[key].clone()).unwrap();
+        Box::pin(reconciler.reconcile(&context, &object)).await.map(drop).unwrap();
         Self { store: std::mem::take(&mut store.lock().unwrap()), ..*self }
     }
 

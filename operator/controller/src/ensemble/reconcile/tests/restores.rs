@@ -1,6 +1,8 @@
 //! Runs the reconcilers of ZkRestores and ZkEnsembles together. Each round is that of a new operator.
 
 mod latest;
+mod log;
+mod moment;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};

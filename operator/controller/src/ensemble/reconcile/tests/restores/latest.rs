@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Cluster, FIRST_CHECK, LONG_AGO, artifact, blank, running, with_attempt};
 
-const SEARCH: &str = "jobs/zk-find-latest-";
+pub const SEARCH: &str = "jobs/zk-find-latest-";
 
 fn spec(mut latest: Value) -> Value {
     latest["destination"] = json!({"s3": {"bucket": "b", "prefix": "p", "serviceAccountName": "reader"}});
@@ -17,7 +17,7 @@ async fn searching() -> Cluster {
     new.with("serviceaccounts/reader", json!({})).answering(blank).after(2).await
 }
 
-fn found() -> Value {
+pub fn found() -> Value {
     let created_ms = (Timestamp::now() - SignedDuration::from_hours(5)).as_millisecond();
     json!({"result": "Succeeded", "artifact": artifact(), "latest": {"found": true, "createdMs": created_ms}})
 }
@@ -27,7 +27,7 @@ fn ended(cluster: &Cluster, job: &str, type_: &str, time: &str) -> Cluster {
     cluster.with(cluster.find(job).0, json!({"status": status}))
 }
 
-fn complete(cluster: &Cluster, job: &str, report: &Value) -> Cluster {
+pub fn complete(cluster: &Cluster, job: &str, report: &Value) -> Cluster {
     ended(&with_attempt(cluster, report), job, "Complete", &Timestamp::now().to_string())
 }
 

@@ -17,7 +17,7 @@ use zke_net::tls::ClientIdentity;
 use zke_net::tls::connect;
 
 #[cfg(test)]
-use crate::ensemble::admin::fake_members::connect;
+use crate::admin::fake_members::connect;
 use crate::error::Error;
 use crate::model::names::{ADMIN_PORT, Names};
 use crate::text::host_and_port;
