@@ -13,6 +13,9 @@ backup:
   keepLast: 7
   # The destination of a ZkBackup, such as {s3: {bucket: backups}}. Without one, the chart creates the claim below.
   destination: {}
+  # Also archives the log, so that any moment can be restored. The destination must be a bucket with encryption.
+  log:
+    enabled: false
   # The claim FULLNAME-backups. It is kept when the release is uninstalled.
   persistence:
     size: 8Gi

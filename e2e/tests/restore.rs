@@ -6,6 +6,7 @@ mod destination;
 mod flux;
 mod in_place;
 mod latest;
+mod moment;
 mod reader;
 
 use anyhow::{Result, ensure};

@@ -125,6 +125,15 @@ groups:
       summary: "The ZkBackupSchedule {{ $labels.namespace }}/{{ $labels.schedule }} could not load its newest backup, so a restore may fail."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkebackupverificationfailed
 
+  - alert: ZkeLogArchiveBehind
+    expr: |
+      time() - max by (namespace, ensemble) (zke_operator_log_archived_timestamp_seconds) > 300
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The writes of the last {{ $value | humanizeDuration }} to {{ $labels.namespace }}/{{ $labels.ensemble }} cannot be restored from its archived log."
+      runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkelogarchivebehind
+
   - alert: ZkeBackupDeletionPending
     expr: |
       max by (namespace, ensemble, schedule) (zke_operator_backup_deletion_pending) == 1

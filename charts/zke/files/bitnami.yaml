@@ -10,6 +10,7 @@ used:
     podAntiAffinityPreset, nodeAffinityPreset, affinity, nodeSelector, tolerations, topologySpreadConstraints,
     priorityClassName, schedulerName, updateStrategy]
   backup.: [enabled, schedule, keepLast, destination, spec]
+  backup.log.: [enabled]
   backup.persistence.: [size, storageClass]
   image.: [registry, repository, tag, digest, pullPolicy, pullSecrets]
   auth.: &users [enabled, serverUsers, serverPasswords, clientUser, clientPassword, existingSecret]

@@ -23,6 +23,7 @@ spec:
 {{- $spec := dict "immediate" true "ensembleRef" (dict "name" (include "zke.ensemble" $)) "template" (dict "destination" $destination) }}
 {{- /* With --reuse-values from a chart without backups, the defaults of values.yaml are missing. */}}
 {{- $_ := merge $spec (dict "schedule" (.schedule | default "0 3 * * *") "retention" (dict "keepLast" (hasKey . "keepLast" | ternary .keepLast 7))) }}
+{{- if (.log).enabled }}{{ $_ := set $spec "log" dict }}{{ end }}
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkBackupSchedule
 metadata: {{- include "zke.metadata" (list $ (include "zke.ensemble" $) dict) | nindent 2 }}

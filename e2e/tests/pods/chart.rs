@@ -247,6 +247,7 @@ fn the_chart_takes_options_for_security_only_where_zookeeper_reads_them() -> Res
         let object: Value = serde_saphyr::from_str(&typed(&scenario, &command)?)?;
         assert_eq!(object["spec"]["auth"][field].to_string(), expected, "{values}");
         assert_eq!(object["metadata"].to_string().contains("is ignored"), warns, "{values}");
+        assert_eq!(objects.contains("  log: {}"), values.contains("backup.log"), "{values}");
     }
     Ok(())
 }
@@ -374,6 +375,7 @@ fn the_chart_warns_only_of_values_that_need_action() -> Result<()> {
     for (values, warns) in [
         ("initLimit=10,livenessProbe.periodSeconds=5,autopurge.purgeInterval=1,minServerId=1", false),
         ("backup.enabled=true,backup.spec.timeZone=UTC,backup.destination.s3.bucket=vault", false),
+        ("backup.enabled=true,backup.log.enabled=true", false),
         ("backup.enabled=true,backup.keep=3", true),
         ("minServerId=4", true),
         ("auth.client.existingSecret=users", true),

@@ -37,7 +37,7 @@ pub fn encryption(scenario: &Scenario, name: &str) -> Result<Value> {
     Ok(json!({"secretRef": {"name": name}}))
 }
 
-fn install_age() -> Result<()> {
+pub fn install_age() -> Result<()> {
     install_programs(&[("age-keygen", "age")], &Progress::default())
 }
 
@@ -53,7 +53,7 @@ fn listed(scenario: &Scenario, store: &Store) -> Result<Vec<String>> {
 }
 
 /// Runs the commands of a text as a reader who has this store, in the reader's own folder.
-fn follow(scenario: &Scenario, store: &Store, folder: &Path, page: &str) -> Result<()> {
+pub fn follow(scenario: &Scenario, store: &Store, folder: &Path, page: &str) -> Result<()> {
     let newest = listed(scenario, store)?.pop().unwrap_or_default();
     let shell = format!("cd '{}'; {} URL={newest}\n", folder.display(), export_keys());
     let commands = commands(&page.replace("https://s3.example.com", &store.endpoint()));
