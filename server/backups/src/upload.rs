@@ -257,7 +257,7 @@ impl Upload<'_> {
         let backup = attempt.backup;
         let key = &backup.archive.key;
         let (mut parts, sha256) = writer.finish().map_err(|error| backup.failed("write", &error))?;
-        parts.send()?;
+        parts.send_rest()?;
         attempt.expect_alone()?;
         parts.complete()?;
         let stored = Archive::from_stream(backup.bucket.download(key)?, &backup.archive.to_string(), keys)?;

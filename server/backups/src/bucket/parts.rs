@@ -1,8 +1,11 @@
-//! Uploads an object in parts, with one part in memory. The object appears only when it is complete.
+//! Uploads an object in parts, which are sent while the next one is filled. The object appears only when it is complete.
 
+use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::mem;
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use std::{mem, panic};
 
 use object_store::multipart::PartId;
 
@@ -13,6 +16,10 @@ use crate::error::{Error, if_found};
 const PART_BYTES_MIN: u64 = 8 << 20;
 /// S3 allows 10,000 parts. The rest is for the checksums and the encryption, which add less than 0.1 %.
 const PARTS_MAX: u64 = 9_900;
+/// The number of parts that are sent at a time. With the one that is filled, they fit into a Job with 64 MiB.
+const SENDING_MAX: usize = 2;
+/// After a part that took longer, parts are sent one by one. On a slow link, two could exceed the time limit of a request.
+const QUICK: Duration = Duration::from_secs(5);
 
 /// A writer of one object. Its errors wrap an [`Error`].
 pub(crate) struct Parts {
@@ -22,6 +29,9 @@ pub(crate) struct Parts {
     /// The size of all parts except the last. Some stores refuse parts of different sizes.
     part_bytes: usize,
     unsent: Vec<u8>,
+    /// The threads that send a part, in the order of the parts. Each also returns the time that it took.
+    sending: VecDeque<JoinHandle<Result<(PartId, Duration), Error>>>,
+    is_quick: bool,
     sent: Vec<PartId>,
 }
 
@@ -36,6 +46,8 @@ impl Parts {
             id,
             part_bytes,
             unsent: Vec::new(),
+            sending: VecDeque::new(),
+            is_quick: false,
             sent: Vec::new(),
         })
     }
@@ -50,30 +62,61 @@ impl Parts {
         .map(drop)
     }
 
-    /// Sends the buffered bytes as one part. The caller does this for the last part.
-    pub fn send(&mut self) -> Result<(), Error> {
-        let Parts { bucket, key, id, unsent, sent, .. } = self;
-        let part = mem::take(unsent).into();
-        let part = bucket
-            .call("write", key, async |path| bucket.client().put_part(path, id, sent.len(), part).await)?;
-        sent.push(part);
+    /// Sends the last part, and waits until the store has all of them.
+    pub fn send_rest(&mut self) -> Result<(), Error> {
+        self.begin_part()?;
+        while !self.sending.is_empty() {
+            self.await_oldest()?;
+        }
         Ok(())
     }
 
     /// Creates or replaces the object.
-    pub fn complete(self) -> Result<(), Error> {
-        let Parts { bucket, key, id, sent, .. } = self;
-        let completed = bucket
-            .call("write", &key, async |path| bucket.client().complete_multipart(path, &id, sent).await);
+    pub fn complete(mut self) -> Result<(), Error> {
+        let sent = mem::take(&mut self.sent);
+        let Parts { bucket, key, id, .. } = &self;
+        let completed =
+            bucket.call("write", key, async |path| bucket.client().complete_multipart(path, id, sent).await);
         // If an answer was lost, the repeated request finds no upload. The caller reads the object back in any case.
         if_found(completed).map(drop)
+    }
+
+    fn begin_part(&mut self) -> Result<(), Error> {
+        while self.sending.len() >= if self.is_quick { SENDING_MAX } else { 1 } {
+            self.await_oldest()?;
+        }
+        let (bucket, key, id) = (self.bucket.clone(), self.key.clone(), self.id.clone());
+        let (number, part) = (self.sent.len() + self.sending.len(), mem::take(&mut self.unsent).into());
+        let thread = thread::Builder::new().spawn(move || {
+            let begun = Instant::now();
+            let sent = bucket
+                .call("write", &key, async |path| bucket.client().put_part(path, &id, number, part).await)?;
+            Ok((sent, begun.elapsed()))
+        });
+        self.sending.push_back(thread.map_err(|error| Error::io("start a thread", &error))?);
+        Ok(())
+    }
+
+    fn await_oldest(&mut self) -> Result<(), Error> {
+        let Some(thread) = self.sending.pop_front() else { return Ok(()) };
+        let (part, took) = thread.join().unwrap_or_else(|panic| panic::resume_unwind(panic))?;
+        self.sent.push(part);
+        self.is_quick = took < QUICK;
+        Ok(())
+    }
+}
+
+impl Drop for Parts {
+    /// Waits for the requests, because a store may keep a part that arrives after its upload was aborted.
+    fn drop(&mut self) {
+        self.sending.drain(..).for_each(|thread| drop(thread.join()));
     }
 }
 
 impl Write for Parts {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.unsent.len() == self.part_bytes {
-            self.send().map_err(io::Error::other)?;
+            self.begin_part().map_err(io::Error::other)?;
         }
         let room = self.part_bytes - self.unsent.len();
         self.unsent.reserve_exact(room);

@@ -1,4 +1,4 @@
-//! Seeded faults between `zkd backup` and the store. `ZKE_STORE_SEEDS` sets the number of seeds.
+//! Faults between `zkd backup` and the store. `ZKE_STORE_SEEDS` sets the number of seeds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -181,4 +181,24 @@ fn no_fault_makes_a_bad_backup_count_as_good() {
             }
         });
     }
+}
+
+#[test]
+#[ignore = "needs SeaweedFS: cargo xtask test --only buckets"]
+fn a_repeated_part_keeps_its_place_and_a_refused_one_fails_the_backup() {
+    let _turn = turn();
+    let scene = Scene::new(Store::s3().unwrap());
+    // The archive has four parts.
+    scene.add_nodes(30, 900_000);
+    let backup = |status| {
+        let (store, mut refusal) = (scene.store.address, Some(Message::answer(status, "")));
+        let proxy = Proxy::start(move |request| {
+            let refusal = refusal.take_if(|_| request.head.contains("partNumber=2"));
+            refusal.or_else(|| Some(request.send(store)))
+        });
+        run(scene.backup(&scene.store.url("zk"), &[]).env("AWS_ENDPOINT_URL", &proxy.url))
+    };
+    backup(403).failed("AccessDenied", "cannot write");
+    assert!(scene.store.s3_keys().unwrap().iter().all(|key| !key.contains(".zks")));
+    backup(503).succeeded();
 }
