@@ -58,6 +58,9 @@ pub fn probe_when_idle(socket: impl AsFd) -> io::Result<()> {
     Ok(())
 }
 
+/// The largest HTTP/2 frame that an endpoint accepts. The default of 16 KiB costs a snapshot four times as many writes.
+pub const HTTP2_FRAME_BYTES: u32 = 64 << 10;
+
 /// The settings of all connections to members.
 pub(crate) fn endpoint() -> Endpoint {
     // This URI is only used for HTTP's :authority. The connector has the real address.
@@ -70,6 +73,7 @@ pub(crate) fn endpoint() -> Endpoint {
         // round trips.
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
+        .max_frame_size(HTTP2_FRAME_BYTES)
 }
 
 /// Connects to `address`. An IPv6 address is in brackets, and may have a zone, which only the

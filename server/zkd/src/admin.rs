@@ -30,6 +30,7 @@ use zke_admin::v1::{self as api};
 use zke_consensus::transport::grpc::Credentials;
 use zke_consensus::{AdminError, Medium, MemberHandle, MemberStatus, NotServing, PeerNode, Role, Serving};
 use zke_net::causes::chain;
+use zke_net::dial::HTTP2_FRAME_BYTES;
 use zke_net::incoming::{IdentityLimit, tls_incoming};
 use zke_net::tls::PeerInfo;
 use zke_storage::DiskState;
@@ -98,7 +99,10 @@ pub(crate) async fn serve(
     let incoming = tls_incoming(socket, move || credentials.server(), None, None, None);
     let mut limit = IdentityLimit::default();
     let incoming = ReceiverStream::new(incoming).map_ok(move |connection| limit.admit(connection));
-    let server = Server::builder().max_concurrent_streams(STREAMS_MAX).add_routes(routes);
+    let server = Server::builder()
+        .max_frame_size(HTTP2_FRAME_BYTES)
+        .max_concurrent_streams(STREAMS_MAX)
+        .add_routes(routes);
     server.serve_with_incoming(incoming).await.context("cannot serve the admin API")
 }
 

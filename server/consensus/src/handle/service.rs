@@ -16,6 +16,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
+use zke_net::dial::HTTP2_FRAME_BYTES;
 use zke_net::incoming::{
     Connection, MemberAddresses, only_pods, plain_incoming, private_incoming, tls_incoming,
 };
@@ -52,6 +53,7 @@ pub async fn serve_members(
     let server = Server::builder()
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
+        .max_frame_size(HTTP2_FRAME_BYTES)
         .max_concurrent_streams(STREAMS_MAX)
         .add_service(InterceptedService::new(service, direct.clone()));
     match security {
