@@ -14,10 +14,9 @@ use crate::location::{Location, is_archive};
 
 /// A reader of the content of an archive. Use the content only after [`Archive::finish`] has succeeded.
 pub struct Archive {
-    reader: ArchiveReader<Box<dyn Read + Send>>,
+    reader: ArchiveReader<Plaintext>,
     name: String,
     stored: Checksum,
-    plain: Checksum,
     failure: Option<Error>,
 }
 
@@ -29,8 +28,6 @@ pub struct Verified {
     pub size_bytes: u64,
     /// The checksum of the stored bytes, in lower-case hex.
     pub sha256: String,
-    /// The checksum of the [`Plaintext`].
-    pub plain_sha256: String,
     pub header: ArchiveHeader,
 }
 
@@ -76,14 +73,8 @@ impl Archive {
     ) -> Result<Archive, Error> {
         let stored = Checksum::default();
         let source = Plaintext::open(stored.attach(source), name, keys)?;
-        let (source, plain): (Box<dyn Read + Send>, _) = if source.was_encrypted {
-            let plain = Checksum::default();
-            (Box::new(plain.attach(source)), plain)
-        } else {
-            (Box::new(source), stored.clone())
-        };
         let reader = ArchiveReader::open(source, name).map_err(|error| Error::from(&error))?;
-        Ok(Archive { reader, name: name.to_owned(), stored, plain, failure: None })
+        Ok(Archive { reader, name: name.to_owned(), stored, failure: None })
     }
 
     pub fn header(&self) -> &ArchiveHeader {
@@ -103,7 +94,6 @@ impl Archive {
             path: self.name,
             size_bytes: self.stored.size_bytes(),
             sha256: self.stored.hex(),
-            plain_sha256: self.plain.hex(),
             header,
         };
         verified.check(sha256)?;

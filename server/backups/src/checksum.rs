@@ -3,17 +3,23 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use parking_lot::Mutex;
-use sha2::{Digest as _, Sha256};
 
 /// A handle on the checksum of a stream. It stays usable after a decoder has taken ownership of the stream.
-#[derive(Clone, Default)]
-pub struct Checksum(Arc<Mutex<(Sha256, u64)>>);
+#[derive(Clone)]
+pub struct Checksum(Arc<Mutex<(Context, u64)>>);
 
 /// A reader or writer that updates a [`Checksum`].
 pub struct Checksummed<S> {
     pub(crate) stream: S,
     pub checksum: Checksum,
+}
+
+impl Default for Checksum {
+    fn default() -> Self {
+        Checksum(Arc::new(Mutex::new((Context::new(&SHA256), 0))))
+    }
 }
 
 impl Checksum {
@@ -30,7 +36,7 @@ impl Checksum {
 
     /// The checksum of the bytes so far, in lower-case hex.
     pub fn hex(&self) -> String {
-        hex::encode(self.0.lock().0.clone().finalize())
+        hex::encode(self.0.lock().0.clone().finish())
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
@@ -76,14 +82,23 @@ pub struct ChecksumMismatch {
 /// A file on a shared volume may change between two reads, or during a read. So a restore verifies the bytes that it
 /// has used, not those of an earlier read.
 pub struct VerifyingReader<R> {
-    source: Checksummed<R>,
+    source: R,
+    checksum: Checksum,
     /// The expected checksum, in hex.
     expected: String,
 }
 
-impl<R> VerifyingReader<R> {
+impl<R> VerifyingReader<Checksummed<R>> {
     pub fn new(source: R, sha256: &str) -> Self {
-        Self { source: Checksum::default().attach(source), expected: sha256.to_owned() }
+        let checksum = Checksum::default();
+        Self::of_decoder(checksum.attach(source), checksum, sha256)
+    }
+}
+
+impl<R> VerifyingReader<R> {
+    /// Verifies the input of `decoder`, to which `checksum` is attached.
+    pub fn of_decoder(decoder: R, checksum: Checksum, sha256: &str) -> Self {
+        Self { source: decoder, checksum, expected: sha256.to_owned() }
     }
 }
 
@@ -91,7 +106,7 @@ impl<R: Read> Read for VerifyingReader<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let len = self.source.read(buf)?;
         if len == 0 && !buf.is_empty() {
-            let found = self.source.checksum.hex();
+            let found = self.checksum.hex();
             if !found.eq_ignore_ascii_case(&self.expected) {
                 let expected = self.expected.clone();
                 return Err(io::Error::new(io::ErrorKind::InvalidData, ChecksumMismatch { found, expected }));

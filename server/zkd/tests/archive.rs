@@ -2,6 +2,7 @@
 //! restore, and what is refused. Also `zkd inspect` and `zkd import`.
 
 mod beside_zookeeper;
+mod blank_member;
 mod briefing;
 mod bucket;
 mod check;

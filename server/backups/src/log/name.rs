@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{Context, SHA256};
 use zke_storage::{Entry, Payload};
 use zke_tree::EnsembleId;
 use zke_wire::Zxid;
@@ -56,8 +56,11 @@ impl Position {
         let start = proposal.map_or(self, |at| Position::before(entries[at].id.index));
         entries[proposal.unwrap_or(0)..].iter().fold(start, |before, Entry { id, payload }| {
             let numbers = [before.fingerprint, id.term].map(u64::to_le_bytes).concat();
-            let hash = Sha256::new().chain_update(numbers).chain_update(payload.bytes()).finalize();
-            let fingerprint = u64::from_be_bytes(std::array::from_fn(|at| hash[at]));
+            let mut hash = Context::new(&SHA256);
+            hash.update(&numbers);
+            hash.update(payload.bytes());
+            let hash = hash.finish();
+            let fingerprint = u64::from_be_bytes(std::array::from_fn(|at| hash.as_ref()[at]));
             Position { next: id.index + 1, anchor: before.anchor, fingerprint }
         })
     }

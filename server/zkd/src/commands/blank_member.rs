@@ -51,8 +51,6 @@ pub struct BlankMember {
 
 /// The part of the request that depends on the archive.
 pub struct ArchiveParams {
-    /// Checksum of the archive; empty if it is not known yet.
-    pub sha256: String,
     pub sessions: OldSessions,
     pub epoch_above: u64,
 }
@@ -79,7 +77,7 @@ impl BlankMember {
             pod,
             peer_address,
             epoch_above: sent.epoch_above,
-            sha256: sent.sha256,
+            sha256: String::new(),
             keep_sessions: sent.sessions == OldSessions::Keep,
         };
         runtime()?.block_on(self.send(request, write))
@@ -211,6 +209,7 @@ impl Chunks {
 impl Write for Chunks {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(CHUNK_BYTES - self.unsent.len());
+        self.unsent.reserve_exact(CHUNK_BYTES - self.unsent.len());
         self.unsent.extend_from_slice(&bytes[..taken]);
         if self.unsent.len() == CHUNK_BYTES {
             self.flush()?;

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use clap::Args;
-use zke_backups::{Access, Archive, Location, Plaintext, StoreArgs, Verified};
+use zke_backups::{Access, Archive, Checksum, Location, Plaintext, StoreArgs, Verified, VerifyingReader};
 use zke_net::causes::chain;
 
 use super::report::{Failure, Outcome, Reason};
@@ -42,10 +42,16 @@ impl Input {
         Ok((decoded, verified))
     }
 
-    /// Opens the decrypted bytes of an archive. The caller checks them.
-    pub(super) fn open_plain(&self, location: &Location) -> Outcome<Plaintext> {
-        let access = self.store.load()?;
-        Ok(Plaintext::open(self.open(location, &access)?, &location.to_string(), access.keys.as_ref())?)
+    /// Opens the decrypted bytes of a verified archive. The reader fails at its end if the file has changed since.
+    pub(super) fn open_again(
+        &self,
+        location: &Location,
+        verified: &Verified,
+    ) -> Outcome<VerifyingReader<Plaintext>> {
+        let (access, checksum) = (self.store.load()?, Checksum::default());
+        let stored = checksum.attach(self.open(location, &access)?);
+        let plain = Plaintext::open(stored, &location.to_string(), access.keys.as_ref())?;
+        Ok(VerifyingReader::of_decoder(plain, checksum, &verified.sha256))
     }
 
     fn open(&self, location: &Location, access: &Access) -> Outcome<Box<dyn Read + Send>> {

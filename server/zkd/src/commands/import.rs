@@ -123,7 +123,7 @@ impl Import {
 
     fn fill_member(&self, state: State, epoch_above: u64) -> Outcome<String> {
         // The archive is generated while it is sent, so its SHA-256 is not known yet. It has internal checksums.
-        let sent = ArchiveParams { sha256: String::new(), sessions: OldSessions::Keep, epoch_above };
+        let sent = ArchiveParams { sessions: OldSessions::Keep, epoch_above };
         let filled = self.member.fill(sent, move |out| write_archive(state, out))?;
         Ok(format!("are in the new ensemble: {filled}"))
     }

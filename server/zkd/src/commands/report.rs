@@ -284,8 +284,7 @@ mod tests {
             server_version: "0.1.0".to_owned(),
             spec: None,
         };
-        let (sha256, plain_sha256) = ("ff".repeat(32), "ee".repeat(32));
-        Artifact::from(&Verified { path: path.to_owned(), size_bytes: 7, sha256, plain_sha256, header })
+        Artifact::from(&Verified { path: path.to_owned(), size_bytes: 7, sha256: "ff".repeat(32), header })
     }
 
     #[test]

@@ -1,21 +1,24 @@
 //! `zkd restore`: a new ensemble with the data of an archive, on a blank disk of a running member or, without an
 //! operator, in an empty directory.
 //!
-//! The archive is read twice from end to end: here before anything is sent, and by the receiver before it changes
-//! anything. Only the verified bytes are restored, or nothing: the second read must have the checksum of the first,
-//! because others may write to the volume of the file.
+//! Only verified bytes are restored, although others may write to the place of the archive.
+//!
+//! For a member, the archive is read once, because clients may be waiting. A member changes nothing until it has the
+//! trailer, which is sent only after all checksums were found correct. For a directory, the archive is verified before
+//! anything is created, and the second read must have the checksum of the first.
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use clap::Args;
-use zke_backups::{ChecksumMismatch, Location, VerifyingReader};
+use zke_backups::{ChecksumMismatch, Location, Verified};
 use zke_consensus::{AdminError, OldSessions, Restoration, restore_offline};
 use zke_net::causes::chain;
+use zke_storage::ArchiveWriter;
 
 use super::ReportTo;
-use super::blank_member::{ArchiveParams, BlankMember};
+use super::blank_member::{ArchiveParams, BlankMember, Chunks};
 use super::directories::{Directories, member_name};
 use super::file::Input;
 use super::report::{Failure, Outcome, Reason, Report};
@@ -53,10 +56,11 @@ impl Restore {
         if self.subtree.is_asked() {
             return self.subtree.run(&self.input, &self.file, &self.member);
         }
-        let ((), verified) = self.input.read(&self.file, |_| Ok(()))?;
-        let message = match self.member.ensemble_id {
-            None => self.restore_directory(&verified.plain_sha256),
-            Some(_) => self.restore_member(&verified.plain_sha256),
+        let (message, verified) = if self.member.ensemble_id.is_some() {
+            self.restore_member()?
+        } else {
+            let verified = self.verify()?;
+            (self.restore_directory(&verified), verified)
         };
         let with_artifact = |mut failure: Box<Failure>| {
             failure.artifact.get_or_insert_with(|| (&verified).into());
@@ -66,17 +70,32 @@ impl Restore {
         Ok(Report { artifact: Some((&verified).into()), ..Report::succeeded(message) })
     }
 
-    fn restore_member(&self, sha256: &str) -> Outcome<String> {
-        let mut archive = self.input.open_plain(&self.file)?;
-        let sent = ArchiveParams {
-            sha256: sha256.to_owned(),
-            sessions: OldSessions::End,
-            epoch_above: self.member.epoch_above,
-        };
-        self.member.fill(sent, move |out| io::copy(&mut archive, out).map(drop))
+    fn verify(&self) -> Outcome<Verified> {
+        self.input.read(&self.file, |_| Ok(())).map(|((), verified)| verified)
     }
 
-    fn restore_directory(&self, sha256: &str) -> Outcome<String> {
+    /// Returns the member's result. A fault of the archive takes precedence, because it causes the member's refusal.
+    fn restore_member(&self) -> Outcome<(Outcome<String>, Verified)> {
+        let params = ArchiveParams { sessions: OldSessions::End, epoch_above: self.member.epoch_above };
+        let (command, (verdict, verdicts)) = (self.clone(), mpsc::sync_channel(1));
+        let filled =
+            self.member.fill(params, move |out| verdict.send(command.send(out)).map_err(io::Error::other));
+        // Nothing is sent to a member that has the data already, but the report still describes the archive.
+        Ok((filled, verdicts.recv().unwrap_or_else(|_| self.verify())?))
+    }
+
+    /// Sends the content while it is verified, and the trailer afterwards.
+    fn send(&self, out: &mut Chunks) -> Outcome<Verified> {
+        let (copy, verified) = self.input.read(&self.file, |archive| {
+            let copy = ArchiveWriter::create(out, archive.header());
+            Ok(copy.and_then(|mut copy| io::copy(archive, &mut copy).map(|_| copy)))
+        })?;
+        // A write fails only if the member has closed the stream. Its answer gives the reason.
+        let _ = copy.and_then(ArchiveWriter::finish);
+        Ok(verified)
+    }
+
+    fn restore_directory(&self, verified: &Verified) -> Outcome<String> {
         let source = match &self.file {
             Location::File(path) => Some(path.as_path()),
             Location::Url(_) => None,
@@ -95,7 +114,7 @@ impl Restore {
             epoch_above: self.member.epoch_above,
             sessions: OldSessions::End,
         };
-        let archive = VerifyingReader::new(self.input.open_plain(&self.file)?, sha256);
+        let archive = self.input.open_again(&self.file, verified)?;
         let fresh = rand::random::<u64>().max(1);
         restore_offline(&disk, &log_disk, LOG_SEGMENT_BYTES, &member_name(myid), fresh, asked, archive)
             .map_err(|error| because(&error))?;
