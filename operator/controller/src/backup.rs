@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PostParams, PropagationPolicy};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Controller};
@@ -45,7 +46,7 @@ use crate::runtime::watches::{self, changes};
 /// The pause after a step, so that the next round sees its result.
 const AT_ONCE: Duration = Duration::from_millis(200);
 /// The pause for changes that no watch reports: the backup is next in the queue, an ensemble becomes available, a pod
-/// cannot be scheduled.
+/// is refused.
 const AGAIN: Duration = Duration::from_secs(5);
 
 type Guarded = DeserializeGuard<ZkBackup>;
@@ -65,10 +66,13 @@ pub async fn watch(namespaces: &[Option<&str>], context: &Arc<Context>) {
 fn controller(context: &Context, namespace: Option<&str>) -> Controller<Guarded> {
     let client = &context.watches;
     let jobs = changes::<Job>(client, namespace, &format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}"));
-    watches::controller(client, namespace).watches_stream(jobs, |job| {
-        let name = job.labels().get(job::BACKUP_LABEL)?;
-        Some(ObjectRef::new(name).within(&job.namespace()?))
-    })
+    let pods = changes::<Pod>(client, namespace, job::BACKUP_LABEL);
+    watches::controller(client, namespace).watches_stream(jobs, backup_of).watches_stream(pods, backup_of)
+}
+
+fn backup_of<K: ResourceExt>(object: K) -> Option<ObjectRef<Guarded>> {
+    let name = object.labels().get(job::BACKUP_LABEL)?;
+    Some(ObjectRef::new(name).within(&object.namespace()?))
 }
 
 struct Backups;

@@ -198,8 +198,19 @@ fn join(observed: &Observed, desired: &Desired, begun: &Operation, leader: &Lead
     if observed.in_place.overdue || !wanted.any(|ordinal| !leader.votes_at(ordinal) && runs(ordinal)) {
         return None;
     }
-    let latched = Some(&replacement(begun));
+    let (latched, leader) = (Some(&replacement(begun)), &with_complete_learners_in_sync(leader));
     Replacement { observed, desired, latched, leader, ensemble_id: begun.ensemble_id }.next()
+}
+
+/// The leader reports a member as in sync after it has kept up with writes for five seconds. There are no writes during
+/// a restore, so a learner that has the whole log need not make the clients wait for that.
+fn with_complete_learners_in_sync(leader: &Leader) -> Leader {
+    let mut seen = leader.clone();
+    for (id, member) in &mut seen.members {
+        member.in_sync |=
+            !leader.is_voter(*id) && !member.silent && member.matched_index >= leader.commit_index;
+    }
+    seen
 }
 
 /// Ends either operation, and leaves missing members to a replacement. The next step makes the members serve.

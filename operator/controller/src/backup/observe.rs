@@ -84,6 +84,10 @@ impl Observation {
     pub fn job_state(&self, request: &Request) -> JobState {
         match (self.own_job(request), &self.job) {
             (Some(_), _) if outcome::lasting_failure(&self.pods).is_some() => JobState::Failed,
+            // Clients wait for a safety backup.
+            (Some(_), _) if request.is_safety && outcome::has_reported_success(&self.pods) => {
+                JobState::Succeeded
+            }
             (Some(job), _) => outcome::state(job),
             (None, Some(_)) => JobState::Foreign,
             (None, None) => JobState::Absent,

@@ -245,6 +245,15 @@ fn holds(status: &ZkBackupStatus, type_: &str) -> bool {
 }
 
 #[test]
+fn a_safety_backup_ends_with_the_report_of_its_pod_before_its_job_is_complete() {
+    let safety = Request { is_safety: true, ..request() };
+    let phase = |pod| seen(&safety, Some(made()), vec![pod], 60).phase.unwrap();
+    assert_eq!(phase(pod("p", report(&path(), ENSEMBLE_ID))), BackupPhase::Succeeded);
+    assert_eq!(phase(pod("p", report(&path(), "of another ensemble"))), BackupPhase::Failed);
+    assert_eq!(phase(pod("p", json!({"exitCode": 137}))), BackupPhase::Running);
+}
+
+#[test]
 fn a_backup_job_uses_the_image_of_its_member_even_if_the_spec_differs() {
     let mut job = job::backup(&request(), &ensemble(), "shop-2", at(45));
     let containers = json!([{"name": "proxy"}, {"name": "zkd", "image": "r.example/zkd:1"}]);

@@ -339,10 +339,11 @@ impl Actor<'_> {
             serving: *step == Step::SetServing,
         };
         let leader = self.leader("SetServing")?;
-        leader
-            .change("SetServing", |mut client| async move { client.set_serving(request).await })
-            .await
-            .map(drop)
+        leader.change("SetServing", |mut client| async move { client.set_serving(request).await }).await?;
+        if request.serving && self.ensemble.is_initialized() {
+            self.request_probes().await;
+        }
+        Ok(())
     }
 
     async fn raise_apply_level(&mut self, to: u32) -> Result<(), Error> {

@@ -167,6 +167,11 @@ pub fn field<T: DeserializeOwned>(pods: &[Pod], name: &str) -> Option<T> {
     T::deserialize(successful_report(pods)?.get(name)?).ok()
 }
 
+/// Whether an attempt has ended with a report of success. The status of its Job follows about two seconds later.
+pub fn has_reported_success(pods: &[Pod]) -> bool {
+    successful_report(pods).is_some()
+}
+
 fn successful_report(pods: &[Pod]) -> Option<serde_json::Value> {
     let messages = newest_first(pods).into_iter().filter_map(|pod| terminated(pod)?.message.as_deref());
     let mut reports = messages.filter_map(|message| message.parse::<serde_json::Value>().ok());

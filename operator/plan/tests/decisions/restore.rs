@@ -1,8 +1,8 @@
-//! Tests for a new ensemble that begins with the data of an archive.
+//! Tests for a new ensemble that begins with the data of an archive, and for a restore in place.
 
-use zke_plan::{DiskState, JobState, Operation, OperationKind, Pod, PodState, Reason, Step};
+use zke_plan::{DiskState, JobState, Member, Operation, OperationKind, Pod, PodState, Reason, Step};
 
-use crate::decisions::situation::{FRESH, OLD, OURS, Situation, member_id, operation, pod};
+use crate::decisions::situation::{FRESH, OLD, OURS, Situation, ids, in_sync, member_id, operation, pod};
 
 fn restoring(change: impl FnOnce(&mut Situation)) -> Situation {
     Situation::bootstrapping(Some(member_id(0))).with(|s| {
@@ -133,4 +133,29 @@ fn a_disk_lost_during_a_restore_restarts_the_bootstrap_with_a_new_ensemble_id() 
     let begun =
         Operation { abandoned: Some(OURS), ensemble_id: FRESH, ..operation(OperationKind::Bootstrap, 3) };
     lost.acts(Step::Begin(begun));
+}
+
+#[test]
+fn only_while_clients_wait_a_learner_votes_as_soon_as_it_has_the_whole_log() {
+    let joining = |kind, missing_entries: u64, silent| {
+        Situation::running(3).with(|s| {
+            s.operation = Some(operation(kind, 3));
+            s.observed.budget.min_available = Some(3);
+            let leader = s.leader();
+            (leader.serving, leader.voter_sets) = (kind != OperationKind::Restore, vec![ids(0..2)]);
+            let matched_index = leader.commit_index - missing_entries;
+            leader
+                .members
+                .insert(member_id(2), Member { matched_index, silent, in_sync: false, ..in_sync(2) });
+        })
+    };
+    let promotion = Step::ChangeVoters { config_index: 40, voters: ids(0..3), retire: ids([]) };
+    joining(OperationKind::Restore, 0, false).acts(promotion);
+    for waiting in [
+        joining(OperationKind::Restore, 1, false),
+        joining(OperationKind::Restore, 0, true),
+        joining(OperationKind::Replace, 0, false),
+    ] {
+        waiting.waits(Reason::CatchingUp { ordinals: vec![2] });
+    }
 }

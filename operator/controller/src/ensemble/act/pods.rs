@@ -1,18 +1,24 @@
-//! Removes pods, so that new ones are created from the present template, or resizes them.
+//! Removes pods, so that new ones are created from the present template, resizes them, or has them probed.
 //!
 //! Each removal has the uid of the observed pod as its precondition. The Eviction API also respects the budgets. A
 //! deletion ignores them, so it has the observed version as a second precondition.
 
+use futures::future::join_all;
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::api::{DeleteParams, ObjectMeta, PostParams, Preconditions};
 use kube::core::Status;
 use kube::{Api, ResourceExt};
+use serde_json::json;
 use zke_plan::{Removal, RemovalBy, Revision};
 
 use crate::ensemble::act::{Actor, resize};
 use crate::error::Error;
+
+/// Annotation on a pod: the time at which the members last began to serve again.
+const RESUMED_ANNOTATION: &str = "zkensemble.dev/resumed-at";
 
 impl Actor<'_> {
     pub(super) async fn remove_pod(&self, removal: &Removal, by: RemovalBy) -> Result<(), Error> {
@@ -68,6 +74,16 @@ impl Actor<'_> {
     pub(super) async fn mark_resized(&self, ordinal: u32, revision: &Revision) -> Result<(), Error> {
         let Some(pod) = self.observation.pods.get(&ordinal) else { return Ok(()) };
         resize::finish(&self.pods(), pod, revision).await
+    }
+
+    /// Brings the members back into the client Service before their next regular probe: when a pod that is not ready
+    /// changes, its node probes it at once.
+    pub(super) async fn request_probes(&self) {
+        let (api, annotation) = (self.pods(), json!({RESUMED_ANNOTATION: Timestamp::now().to_string()}));
+        let calls = self.observation.pods.values().map(|pod| resize::annotate(&api, pod, annotation.clone()));
+        for error in join_all(calls).await.into_iter().filter_map(Result::err) {
+            tracing::debug!(error = error.chain(), "cannot annotate a pod: it is ready after its next probe");
+        }
     }
 
     pub(super) fn pods(&self) -> Api<Pod> {

@@ -18,6 +18,8 @@ const WHILE_CERTIFICATES_ARRIVE: Duration = Duration::from_secs(10);
 const WHILE_FOLLOWING: Duration = Duration::from_secs(5);
 /// The interval while clients wait for a restore. No watch reports that a member has restarted or caught up.
 const WHILE_CLIENTS_WAIT: Duration = Duration::from_millis(500);
+/// The first interval after the leader has stopped serving for a restore.
+const WHILE_MEMBERS_STOP: Duration = Duration::from_millis(100);
 /// The shortest average interval between the reconciliations of one ensemble. Each makes dozens of calls.
 const AVERAGE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// The number of reconciliations that may follow each other without a pause, so that operations are not delayed.
@@ -71,6 +73,8 @@ pub fn after(
     let kind = status.operation.as_ref().and_then(|operation| OperationKind::from_name(&operation.type_));
     let interval = match decision {
         Decision::Wait(Reason::Suspended | Reason::Hibernated) => sooner(STUCK),
+        // The members stop serving within a heartbeat. After that, a watch reports the end of the backup.
+        Decision::Wait(Reason::SafetyBackupPending) => unchanged.clamp(WHILE_MEMBERS_STOP, IN_OPERATION),
         _ if kind.is_some_and(OperationKind::is_restore) => {
             (unchanged / 20).clamp(WHILE_CLIENTS_WAIT, IN_OPERATION)
         }
