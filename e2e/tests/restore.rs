@@ -7,6 +7,7 @@ mod flux;
 mod in_place;
 mod latest;
 mod moment;
+mod phases;
 mod reader;
 
 use anyhow::{Result, ensure};

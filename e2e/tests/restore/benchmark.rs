@@ -1,4 +1,7 @@
-//! Measures an encrypted backup to a bucket and its restore in place. See docs/reference/benchmarks.md.
+//! Measures a backup to a bucket and its restore in place. See docs/reference/benchmarks.md.
+//!
+//! `ZKE_ZNODES` selects one size, and `ZKE_ROUNDS` sets the number of rounds. `ZKE_UNENCRYPTED` is for the programs of
+//! `cargo xtask up`, whose cipher is not optimised.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,6 +20,7 @@ use zke_kit::program::Program;
 use zke_kit::stores::{SECRET_KEY, Store};
 
 use crate::restore::buckets::{destination, encryption};
+use crate::restore::phases::{self, PHASES};
 use crate::restore::reader::Reader;
 use crate::restore::{backup, expect, restore, zke};
 
@@ -24,12 +28,19 @@ const REPOSITORY: &str = "benchmark.example/zkd";
 const ROUNDS: usize = 3;
 
 #[test]
-#[ignore = "a benchmark, which needs the local cluster and release builds"]
+#[ignore = "a benchmark, which needs the local cluster and ZKE_BINARIES"]
 fn backup_and_restore() -> Result<()> {
     let binaries =
         env::var("ZKE_BINARIES").context("set ZKE_BINARIES to the folder with zkd and zke-load")?;
-    println!("| znodes | backup, s | peak memory of its Job, MiB | restore, s | clients wait, s |");
-    [100_000, 1_000_000].into_iter().try_for_each(|nodes| measure(Path::new(&binaries), nodes))
+    let phases = PHASES.map(|(name, _)| name).join(" | ");
+    println!(
+        "| znodes | backup, s | peak memory of its Job, MiB | restore, s | clients wait, s | {phases} | reconnect |"
+    );
+    let sizes = match env::var("ZKE_ZNODES") {
+        Ok(nodes) => vec![nodes.parse()?],
+        Err(_) => vec![100_000, 1_000_000],
+    };
+    sizes.into_iter().try_for_each(|nodes| measure(Path::new(&binaries), nodes))
 }
 
 fn measure(binaries: &Path, nodes: u32) -> Result<()> {
@@ -38,7 +49,9 @@ fn measure(binaries: &Path, nodes: u32) -> Result<()> {
     scenario.cluster.import(&image(binaries)?)?;
     let store = Store::s3_on(HOST)?;
     let mut destination = destination(&scenario, &store, "keys", SECRET_KEY)?;
-    destination["encryption"] = encryption(&scenario, "key")?;
+    if env::var_os("ZKE_UNENCRYPTED").is_none() {
+        destination["encryption"] = encryption(&scenario, "key")?;
+    }
     let mut large = manifest("zk", 3);
     large["spec"]["image"] = json!({"repository": REPOSITORY});
     large["spec"]["storage"]["size"] = json!("8Gi");
@@ -50,7 +63,7 @@ fn measure(binaries: &Path, nodes: u32) -> Result<()> {
     reader.sees_next(&tree)?;
 
     let mut rounds = Vec::new();
-    for round in 0..ROUNDS {
+    for round in 0..env::var("ZKE_ROUNDS").map_or(Ok(ROUNDS), |rounds| rounds.parse())? {
         ensemble.wait_until_ready()?;
         let (name, begun) = (format!("round-{round}"), Instant::now());
         let job = thread::spawn(peak_mib_of_next_backup);
@@ -58,14 +71,17 @@ fn measure(binaries: &Path, nodes: u32) -> Result<()> {
         let (backup_s, begun) = (begun.elapsed().as_secs_f64(), Instant::now());
         let peak_mib = job.join().map_err(|_| anyhow!("the thread that measures memory failed"))??;
         expect(&scenario, &restore(&scenario, &name, json!({"backupRef": {"name": name}}))?, "Succeeded")?;
-        rounds.push([backup_s, peak_mib, begun.elapsed().as_secs_f64(), reader.sees_next(&tree)?]);
+        let (restore_s, wait_s) = (begun.elapsed().as_secs_f64(), reader.sees_next(&tree)?);
+        let phases = phases::of_last_restore(&scenario)?;
+        let reconnect_s = wait_s - phases.iter().sum::<f64>();
+        rounds.push([&[backup_s, peak_mib, restore_s, wait_s], &phases[..], &[reconnect_s]].concat());
         println!("round {round}: {:.1?}", rounds[round]);
     }
-    let medians = [0, 1, 2, 3].map(|column| {
+    let medians = (0..rounds.first().map_or(0, Vec::len)).map(|column| {
         rounds.sort_by(|one, other| one[column].total_cmp(&other[column]));
-        format!("{:.0}", rounds[ROUNDS / 2][column])
+        format!("{:.1}", rounds[rounds.len() / 2][column])
     });
-    println!("| {nodes} | {} |", medians.join(" | "));
+    println!("| {nodes} | {} |", medians.collect::<Vec<_>>().join(" | "));
     Ok(())
 }
 
