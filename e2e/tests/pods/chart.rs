@@ -247,7 +247,6 @@ fn the_chart_takes_options_for_security_only_where_zookeeper_reads_them() -> Res
         let object: Value = serde_saphyr::from_str(&typed(&scenario, &command)?)?;
         assert_eq!(object["spec"]["auth"][field].to_string(), expected, "{values}");
         assert_eq!(object["metadata"].to_string().contains("is ignored"), warns, "{values}");
-        assert_eq!(objects.contains("  log: {}"), values.contains("backup.log"), "{values}");
     }
     Ok(())
 }
@@ -384,6 +383,7 @@ fn the_chart_warns_only_of_values_that_need_action() -> Result<()> {
     ] {
         let objects = typed(&scenario, &format!("helm template shop charts/zke --set {values}"))?;
         assert_eq!(objects.contains("chart-warnings"), warns, "{values}");
+        assert_eq!(objects.contains("  log: {}"), values.contains("backup.log"), "{values}");
     }
     Ok(())
 }

@@ -114,6 +114,7 @@ async fn a_new_ensemble_records_its_moment_and_never_falls_back_to_the_backup() 
     let named = new(json!({"s3": file, "encryption": bucket()["encryption"], "until": "latest"})).await;
     assert_eq!(memory(&with_attempt(&named, &out_of_memory()).after(1).await, FIRST_REPLAY), "480Mi");
     let refused = with_attempt(&named, &uncovered()).after(3).await;
+    assert!(refused.status()["conditions"].to_string().contains("ArchiveRefused"));
     assert!(
         refused.status()["conditions"].to_string().contains("only Monday")
             && refused.count("statefulsets/") == 0
