@@ -30,7 +30,10 @@ fn the_history_shows_who_deleted_a_subtree_and_one_command_puts_it_back() -> Res
 
     let page = read(&scenario, "docs/tasks/restore-moment.md")?;
     let (accident, repair) = page.split_once("## Put it back").context("the page has no repair")?;
-    follow(&accident.replace("--since 1h", "--since 1h | tee history"))?;
+    let (accident, search) = accident.split_once("Half a minute later").context("the page has no pause")?;
+    follow(accident)?;
+    archived(&scenario, "nightly")?;
+    follow(&search.replace("--since 1h", "--since 1h | tee history"))?;
     let history = std::fs::read_to_string(folder.path().join("history"))?;
     let deletion =
         history.lines().find(|line| line.contains("delete")).context("the history has no deletion")?;
@@ -74,11 +77,7 @@ fn an_ensemble_goes_back_to_a_time_and_is_rebuilt_with_its_last_writes() -> Resu
 
     period(&scenario)?;
     zke(&scenario, "set /day wednesday")?;
-    let written = typed(&scenario, "date --utc +%FT%TZ")?;
-    let log = wait_for("the last write in the archive", READY_LIMIT, || {
-        let log = scenario.get("zkbackupschedules/rare")?["status"]["log"].take();
-        Ok((text(&log["chain"]["until"]) > written.trim()).then_some(log))
-    })?;
+    let log = archived(&scenario, "rare")?;
     ensure!(log["lastGap"].is_null() && log["periods"].as_array().map(Vec::len) == Some(2), "{log:#}");
     scenario.run(r#"patch zkbs/rare --type=merge --patch={"spec":{"verify":{}}}"#)?;
     scenario.run("wait zkbs/rare --for=condition=Verified --timeout=3m")?;
@@ -100,5 +99,14 @@ fn period(scenario: &Scenario) -> Result<()> {
         let mut periods = status["log"]["periods"].as_array().into_iter().flatten();
         ensure!(periods.any(|period: &Value| period["ensembleID"] == id), "{status:#}");
         Ok(Some(()))
+    })
+}
+
+/// Waits until all writes so far are archived, and returns `status.log` of the schedule.
+fn archived(scenario: &Scenario, schedule: &str) -> Result<Value> {
+    let written = typed(scenario, "date --utc +%FT%TZ")?;
+    wait_for("the last write in the archive", READY_LIMIT, || {
+        let log = scenario.get(&format!("zkbackupschedules/{schedule}"))?["status"]["log"].take();
+        Ok((text(&log["chain"]["until"]) > written.trim()).then_some(log))
     })
 }
