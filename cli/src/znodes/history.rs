@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::Args;
 use indicatif::ProgressBar;
 use zke_backups::log::Period;
-use zke_backups::replay::{Past, Plan, Step};
+use zke_backups::replay::{Past, Plan, Step, UPLOAD_TIME};
 use zke_backups::{Error, ErrorKind, Moment};
 use zke_wire::Zxid;
 
@@ -62,6 +62,10 @@ impl History {
     pub async fn run(self, place: &ConnectOptions, format: Format) -> Result<()> {
         let log = ArchivedLog::find(place, self.backup.as_deref(), self.of.as_deref(), &self.bucket).await?;
         log.read(move |past, bar| {
+            for moment in self.since.into_iter().chain([self.until]) {
+                // This only waits for the archiver. Unlike a tree, a history is useful if it is covered in part.
+                let _ = past.plan(moment, UPLOAD_TIME);
+            }
             let deletions = Deletions::default();
             Printer { asked: &self, format, bar, done: Zxid(0), printed: 0, deletions }.print(past)
         })
@@ -110,7 +114,11 @@ impl Printer<'_> {
             _ => Moment::Time(from_ms),
         };
         let is_end = plans.last().is_some_and(|plan| plan.until == Moment::Latest);
-        let end = if is_end { ", where the archived log ends" } else { "" };
+        let end = if is_end {
+            ". Later ones are not in the archive, which runs about half a minute behind"
+        } else {
+            ""
+        };
         output::note(&format!(
             "{} from {from} until {}{end}",
             counted(self.printed, "change"),
@@ -125,6 +133,7 @@ impl Printer<'_> {
         let (mut recorder, mut written) = (Recorder::new(&self.asked.path, self.asked.data), Ok(()));
         let mut watch = |step: Step<'_>| {
             match step {
+                Step::Loaded => drop(recorder.take()),
                 Step::Next(state, command) => recorder.before(state, command),
                 Step::Applied(state, applied) => recorder.after(state, applied),
                 Step::Sealed(_) => written = self.print_proven(recorder.take()),

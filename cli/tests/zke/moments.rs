@@ -22,6 +22,9 @@ fn accident(setup: &str) -> Result<(Ensemble, Shell)> {
     // The archiver has not stored this write yet.
     let zxid = shell.json("zke stat /app/text")?["mzxid"].take();
     shell.expect(&format!("zke get /app/text --backup $TO --at {zxid}"), &["newer"])?;
+    shell.expect("zke create /gone && zke backup --to copy --name one && zke rm /gone", &[])?;
+    shell.expect("zke restore copy/*/one.zks.age --path /gone", &[])?;
+    shell.eventually("zke history /gone --backup $TO", &["create (restore)"])?;
     let history = shell.expect(
         "zke history /app/a --since 1h --backup $TO",
         &["1 change", "digest:ann ", "deleted 3 znodes"],

@@ -29,6 +29,8 @@ use crate::moment::Moment;
 
 /// The longest useful wait for a moment: the archiver of an idle ensemble stores a seal every five minutes.
 pub const WAIT_MAX: Duration = Duration::from_secs(330);
+/// The time in which a running archiver stores a write, with a margin.
+pub const UPLOAD_TIME: Duration = Duration::from_secs(45);
 const POLL: Duration = Duration::from_secs(2);
 /// The number of backups from which a replay is tried. Each attempt takes longer than the one before.
 const BASES_MAX: usize = 3;
@@ -203,6 +205,7 @@ impl<'a> Past<'a> {
             }
             watch(step)
         };
+        watch(Step::Loaded)?;
         cursor.advance(plan.until, &mut watch)?;
         let zxid = cursor.state().last_zxid();
         let time_ms = if let Moment::Time(time_ms) = end { time_ms } else { cursor.state().now().wall_ms };

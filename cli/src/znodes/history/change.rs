@@ -78,10 +78,6 @@ impl<'a> Recorder<'a> {
 
     /// Notes the facts that the command removes from the state.
     pub fn before(&mut self, state: &State, command: &Command) {
-        if self.changes.last().is_some_and(|change| change.zxid > state.last_zxid()) {
-            // The check has failed, and the replay has begun again with an earlier backup.
-            self.changes.clear();
-        }
         match command {
             Command::CloseSession { session, .. } => {
                 self.ending = state.session(*session).map(Session::identities).unwrap_or_default();

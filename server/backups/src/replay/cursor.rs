@@ -27,6 +27,8 @@ pub struct Cursor<L> {
 /// An event of a replay.
 #[derive(Clone, Copy)]
 pub enum Step<'a> {
+    /// A backup was loaded. The steps of an earlier attempt that no seal has followed are void.
+    Loaded,
     /// This command is next. It is skipped if it was applied before.
     Next(&'a State, &'a Command),
     Applied(&'a State, &'a Applied<'a>),

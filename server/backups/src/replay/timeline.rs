@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use zke_wire::Zxid;
 
-use super::WAIT_MAX;
+use super::{UPLOAD_TIME, WAIT_MAX};
 use crate::catalog::Listed;
 use crate::error::{Error, ErrorKind};
 use crate::latest::latest;
@@ -17,8 +17,7 @@ use crate::moment::Moment;
 
 /// The number of periods in a message, which must fit into the report of a Job.
 const NAMED_MAX: usize = 8;
-/// The time in which a running archiver stores a write, with a margin.
-const UPLOAD_MS: i64 = 45_000;
+const UPLOAD_MS: i64 = UPLOAD_TIME.as_millis() as i64;
 
 /// The periods and the backups of one ensemble.
 pub struct Timeline {
