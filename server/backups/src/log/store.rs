@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use zke_storage::Entry;
 use zke_storage::chunk::{self, ChunkError, Seal};
 use zke_storage::disk::links;
@@ -58,7 +59,12 @@ impl LogStore {
     pub fn recent(&self, ensemble: EnsembleId) -> Result<(Vec<Chain>, Vec<Listed>), Error> {
         let backups =
             if_found(list(&self.location(&ensemble.to_string()), &self.access))?.unwrap_or_default();
-        let newest_ms = usable(ensemble, &backups).map(|(backup, _)| backup.created_ms).max().unwrap_or(0);
+        // A date in the future would hide all chunks.
+        let (times, now_ms) = (
+            usable(ensemble, &backups).map(|(backup, _)| backup.created_ms),
+            Timestamp::now().as_millisecond(),
+        );
+        let newest_ms = times.filter(|ms| *ms <= now_ms).max().unwrap_or(0);
         Ok((
             self.chains_in(&format!("{LOG_FOLDER}/{ensemble}"), newest_ms.saturating_sub(CAPTURE_MS_MAX))?,
             backups,

@@ -164,6 +164,15 @@ fn a_period_reaches_from_a_backup_to_the_last_seal_before_a_hole() {
 }
 
 #[test]
+fn an_archiver_lists_only_the_chunks_near_the_newest_backup_of_the_past() {
+    let scene = Scene::new(&[1, 2, 11, 21, 5_001, 5_011]);
+    scene.backup(5, i64::from(u32::MAX), Purpose::Regular);
+    scene.backup(4_990, 4_990, Purpose::Regular);
+    let (chains, backups) = scene.store.recent(ENSEMBLE).unwrap();
+    assert_eq!((chains[0].chunks.len(), chains[0].foundation(&backups)), (3, Foundation::Backup));
+}
+
+#[test]
 fn after_a_rollback_each_backup_belongs_to_the_chain_of_its_time() {
     let mut scene = Scene::new(&[1, 2, 21]);
     (scene.chain.began_ms, scene.delay) = (105_000, 100);
