@@ -25,7 +25,7 @@ const DIAL_INTERVAL: Duration = Duration::from_millis(500);
 const STATUS_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The options that select a member and the way to reach it.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, PartialEq, Args)]
 pub struct MemberTarget {
     /// The identity of the member, such as zkensemble://namespace/ensemble/pod
     #[arg(long, value_name = "URI", requires = "address", requires = "tls_dir")]

@@ -69,14 +69,16 @@ impl<'a> Archiver<'a> {
                 Ok(round) => self.copy(round)?,
                 Err(failure) => self.progress.set_problem(Some(&failure)),
             }
-            self.members.rotate_left(1);
             self.pause(RETRY_PAUSE.min(self.options.interval()).saturating_sub(begun.elapsed()));
         }
         Ok(self.progress.summary())
     }
 
     fn begin(&mut self) -> Outcome<Round> {
-        let (first, others) = start::sources(&self.members, self.runtime, &self.stop)?;
+        let members = self.members.clone();
+        let (first, others) = start::sources(&members, self.runtime, &self.stop)?;
+        // If this member fails, the next round tries it last.
+        self.members.sort_by_key(|member| *member == first.target);
         let (access, keys) = self.options.secrets()?;
         let store = LogStore::open(&self.options.to, &access)?;
         let Start { source, pending, needs_backup, mut report } = start::find(&store, first, others)?;
