@@ -5,6 +5,7 @@ mod beside_zookeeper;
 mod blank_member;
 mod briefing;
 mod bucket;
+mod chain;
 mod check;
 mod destination;
 mod encrypted;

@@ -65,7 +65,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
     (Clients, &["e2e::clients::", "cli::take_over::page::"]),
     (ClickHouse, &["e2e::clickhouse::"]),
     (Buckets, &["zkd::archive::bucket::", "cli::zke::backups::bucket::", "cli::zke::moments::bucket::"]),
-    (Stores, &["zkd::archive::bucket::a_backup_in_azure"]),
+    (Stores, &["zkd::archive::bucket::a_backup_in_azure", "zkd::archive::bucket::chain::"]),
     (Migration, &["zkd::archive::zookeeper::", "zkd::archive::beside_zookeeper::"]),
     (Disks, &["zkd::members::", "zkd::archive::lost_writes::", "zkd::archive::sudo::"]),
     (Hosts, &["cli::hosts::"]),

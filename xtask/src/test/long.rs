@@ -99,7 +99,8 @@ pub const STAGES: [Long; 34] = [
     long(ZookeeperTests, 15, SERVER, "testing/zookeeper-tests/ xtask/src/zookeeper_tests"),
     long(Torture, 5, SERVER, "server/consensus/ server/net/ server/storage/src/ testing/torture/ testing/check/
         testing/handle/"),
-    long(Stores, 8, "server/zkd/src/commands", "server/backups/ server/zkd/tests/archive/bucket"),
+    long(Stores, 12, "server/zkd/src/commands", "server/backups/ server/zkd/tests/archive/bucket
+        server/zkd/src/commands/archive_log"),
     long(Differences, 1, SERVER, "server/wire/src/ server/tree/src/ server/front/ testing/differential/
         xtask/src/differences"),
     long(Migration, 1, SERVER, "server/zookeeper-files/ server/tree/src/migration server/zkd/src/existing_data

@@ -86,7 +86,7 @@ pub enum Stage {
     ClickHouse,
     /// Extended: test backups in S3 with SeaweedFS, also with ten seeded faults.
     Buckets,
-    /// Long: test backups in Azure with Azurite, and in S3 with 100 seeded faults.
+    /// Long: test backups in Azure with Azurite, in S3 with 100 seeded faults, and the faults of the log archive.
     Stores,
     /// Long: compare the replies of Apache ZooKeeper and zkd.
     Differences,

@@ -1,6 +1,7 @@
 //! Backups in real object stores: SeaweedFS for S3, and Azurite for Azure.
 
 mod attempts;
+mod chain;
 mod faults;
 mod policies;
 mod proxy;

@@ -1,0 +1,48 @@
+//! The log archive in a folder. `bucket/chain.rs` has the faults.
+
+pub mod scene;
+
+use zke_kit::ports::free_ports;
+
+use self::scene::{Scene, terminate};
+use crate::archive::program::turn;
+use crate::fetch::get;
+
+#[test]
+fn an_archiver_makes_its_backup_stores_the_rest_when_it_stops_and_continues_after_a_prune() {
+    let _turn = turn();
+    let port = free_ports(1).unwrap()[0];
+    let scene = Scene::new(
+        1,
+        &format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n"),
+    );
+    let is_zero = || {
+        get(([127, 0, 0, 1], port).into(), "/metrics").1.contains("archive_complete_timestamp_seconds 0\n")
+    };
+    scene
+        .zkd(&["archive-log", "--socket=admin.sock", "--to", &scene.to])
+        .failed("WrongKey", "without encryption");
+    assert!(is_zero());
+
+    let archiver = scene.start(&mut scene.archiver(3_600));
+    assert!(!is_zero());
+    let first = scene.write(3);
+    terminate(archiver);
+    let [period] = &scene.list(&["--periods"])[..] else { panic!("one period must be listed") };
+    let id = period["ensembleID"].as_str().unwrap();
+    assert_eq!(
+        &scene.zkd(&["survey", &scene.to, "--of", id, "--until-ms=0"]).report["survey"]["periods"][0],
+        period
+    );
+    scene.expect("latest", &first);
+
+    scene.write(1);
+    scene.back_up();
+    let pruned = scene.zkd(&["prune", "--dir", &scene.to, "--keep-last=1"]);
+    assert!(pruned.message().contains("chunks of the log"), "{}", pruned.stderr);
+    let second = scene.write(3);
+    terminate(scene.start(&mut scene.archiver(1)));
+    assert_eq!((&scene.list(&["--periods"])[0]["chain"], scene.list(&[]).len()), (&period["chain"], 1));
+    scene.expect(second.zxid(), &second);
+    scene.replay(first.zxid(), &[]).failed("NotCovered", id);
+}
