@@ -1,6 +1,7 @@
 //! Opens the data that each release has stored, and expects the answers that the release itself gave.
 
 mod archives;
+mod chain;
 mod directories;
 mod follow;
 mod subtree;
@@ -12,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use zke_releases::{RELEASES, Release};
 
 use self::archives::{BACKUP, ENCRYPTED};
+use self::chain::{CHAIN, VERSION_WITHOUT_CHAIN};
 use self::directories::{ENSEMBLE, STANDALONE};
 use self::follow::{FOLLOWING, TAKEN_OVER};
 use self::subtree::SUBTREE;
@@ -60,9 +62,18 @@ fn a_take_over_of_a_release_stays_final() -> Result<()> {
     TAKEN_OVER.expect_recorded()
 }
 
+#[test]
+fn the_archived_log_of_each_release_and_of_this_build_is_replayed() -> Result<()> {
+    let (zkd, folder) = (crate::present_zkd()?, tempfile::tempdir()?);
+    (CHAIN.write)(&zkd, folder.path())?;
+    let answers = CHAIN.answers(&zkd, folder.path())?;
+    ensure!(answers.contains("third"), "the last change is missing:\n{answers}");
+    CHAIN.expect_recorded()
+}
+
 /// Makes all fixtures of a release with its server. Later ones are made from earlier ones.
 pub fn record(zkd: &Path, release: Release) -> Result<()> {
-    let all = [STANDALONE, ENSEMBLE, BACKUP, ENCRYPTED, SUBTREE, FOLLOWING, TAKEN_OVER];
+    let all = [STANDALONE, ENSEMBLE, BACKUP, ENCRYPTED, SUBTREE, FOLLOWING, TAKEN_OVER, CHAIN];
     for fixture in all.iter().filter(|fixture| fixture.exists_in(release)) {
         let folder = release.folder()?.join(fixture.folder);
         fs::create_dir_all(&folder)?;
@@ -75,6 +86,7 @@ pub fn record(zkd: &Path, release: Release) -> Result<()> {
 impl Fixture {
     fn exists_in(&self, release: Release) -> bool {
         release.apply_level >= self.since_level
+            && (self.folder, release.version) != (CHAIN.folder, VERSION_WITHOUT_CHAIN)
     }
 
     fn answers(&self, zkd: &Path, folder: &Path) -> Result<String> {
