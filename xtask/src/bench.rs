@@ -33,6 +33,7 @@ use shape::{Op, Shape};
 
 mod fairness;
 mod large_state;
+mod log_archive;
 pub mod machine;
 mod plan;
 mod plot;
@@ -105,6 +106,9 @@ pub struct Options {
     /// Instead of zkd, measure a single server that makes little more than the necessary system calls.
     #[arg(long, requires = "shapes", conflicts_with_all = ["pgo", "members", "parts"])]
     minimal: bool,
+    /// Measure the archiver of the log, and replays. Takes four minutes.
+    #[arg(long, conflicts_with_all = ["minimal", "members", "parts", "shapes", "pod", "only", "baseline", "rounds", "quick"])]
+    log_archive: bool,
     /// Measure three members as in a cloud: slow flushes, a slow network, TLS, and half a core each. Also compares with
     /// etcd. Needs root.
     #[arg(long, conflicts_with_all = ["minimal", "members", "parts", "shapes"])]
@@ -117,7 +121,7 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
         return pod::measure(&setup, options, &plan, progress);
     }
     ensure!(!options.pod || geteuid().is_root(), "--pod creates namespaces and cgroups: run it as root");
-    let zookeeper = install(&plan.products, progress)?;
+    let zookeeper = install(if options.log_archive { &[] } else { &plan.products }, progress)?;
     let binaries = match &options.binaries {
         Some(folder) => folder.clone(),
         None if options.pgo || options.minimal => build_packages(checkout, &[GENERATORS], progress)?,
@@ -136,6 +140,12 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     if options.pod {
         return pod::Setup::new(checkout, &plan, programs, binaries, folder.path(), results, progress)?
             .enter();
+    }
+    if options.log_archive {
+        let table = log_archive::run(&binaries, &programs, folder.path(), options.seconds, progress)?;
+        println!("\n{table}");
+        std::fs::create_dir_all(results)?;
+        return Ok(std::fs::write(results.join("log-archive.md"), table)?);
     }
     let mut report = Report {
         machine: Machine::inspect(folder.path())?,

@@ -149,7 +149,8 @@ impl Scene<'_> {
         writers.mark()?;
         let server = &mut self.servers[member];
         let seconds = event(server).with_context(|| format!("measure a {name}"))?.as_secs_f64();
-        let (memory_mib, peak_memory_mib) = (status_mib(server, "VmRSS:")?, status_mib(server, "VmHWM:")?);
+        let (memory_mib, peak_memory_mib) =
+            (status_mib(server.pid()?, "VmRSS:")?, status_mib(server.pid()?, "VmHWM:")?);
         writers.wait_until_steady()?;
         let writers = writers.end()?.writers;
         ensure!(writers.iter().all(|writer| writer.stale == 0), "a writer read stale data during a {name}");
@@ -226,8 +227,8 @@ fn wait(server: &mut Server, look: impl Fn(&Server) -> Result<Option<Duration>>)
     }
 }
 
-fn status_mib(server: &Server, field: &str) -> Result<f64> {
-    let file = format!("/proc/{}/status", server.pid()?);
+pub fn status_mib(pid: u32, field: &str) -> Result<f64> {
+    let file = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&file).with_context(|| format!("read {file}"))?;
     let kib = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next());
     Ok(kib.with_context(|| format!("find {field} in {file}"))?.parse::<f64>()? / 1_024.0)
