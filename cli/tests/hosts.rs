@@ -45,6 +45,7 @@ fn the_package_replaces_zookeeper_and_is_operated_as_the_manual_says() -> Result
         replace_disk(&hosts[2]).context("replace a disk")?;
         recover(hosts).context("recover")?;
         restore(hosts).context("restore")?;
+        archive_log(&hosts[1]).context("archive the log")?;
         remove_and_use_archive(&hosts[2]).context("remove")?;
         export_and_import(hosts).context("export and import")
     })
@@ -115,7 +116,7 @@ fn install(hosts: &[Host]) -> Result<()> {
     }
     ensure!(hosts[0].run("sudo systemd-analyze verify /usr/lib/systemd/system/zkd*")?.is_empty());
     hosts[0]
-        .run("systemd-analyze security --threshold=20 zkd zkd-backup >report; grep Overall report")
+        .run("systemd-analyze security --threshold=20 zkd zkd-backup zkd-archive-log >report; grep Overall report")
         .map(drop)
 }
 
@@ -228,6 +229,15 @@ fn restore(hosts: &[Host]) -> Result<()> {
     hosts[0].run(&typed("restore-subtree")?.replace("/shop", "/kept"))?;
     hosts[0].run(&typed("back-up")?)?;
     expect_data(hosts, "backed-up")
+}
+
+fn archive_log(host: &Host) -> Result<()> {
+    const PUBLIC_KEY: &str = "age1yu3h2v066p027pny5hxjxk8fg2k0v20d3etl5xr0qtq2e0zducds9l5u6z";
+    let [enable, periods] = steps("systemd", "## Archive the log")?;
+    host.run(&format!("PUBLIC_KEY={PUBLIC_KEY}\n{enable}"))?;
+    host.eventually(&periods, "untilZxid")?;
+    host.run("sudo systemctl disable --now zkd-archive-log")?;
+    host.eventually("sudo journalctl -u zkd-archive-log", "the log is archived up to")
 }
 
 fn remove_and_use_archive(host: &Host) -> Result<()> {
