@@ -45,7 +45,7 @@ fn undo(shell: &Shell) -> Result<()> {
     shell.expect("zke ls --backup $TO --at '1h ago'", &["These periods", "[exit 3]"])?;
     shell.expect("zke ls --backup $TO --at 2027-01-31T14:05:00", &["no zone", "[exit 2]"])?;
     shell
-        .expect(r#"zke diff --backup $TO --at "$(cat moment)""#, &["3 znodes missing, 0 added, 1 changed"])?;
+        .expect(r#"zke diff --backup $TO --at "$(cat moment)""#, &["3 znodes missing, 1 added, 1 changed"])?;
     let restore = r#"restore $TO --until "$(cat moment)""#;
     shell.expect(
         &format!("zke {restore} --path /app --overwrite && zke export /app | cmp before"),
