@@ -46,7 +46,7 @@ pub async fn of_schedules(place: &ConnectOptions, cluster: &Cluster) -> Result<V
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let mut rows = Vec::new();
     for schedule in cluster.list::<ZkBackupSchedule>("").await? {
-        let ensemble = text(&schedule["spec"]["template"]["ensembleRef"]["name"]);
+        let ensemble = text(&schedule["spec"]["ensembleRef"]["name"]);
         let periods = schedule["status"]["log"]["periods"].as_array().into_iter().flatten();
         rows.extend(periods.filter(|_| place.ensemble.is_none() || place.ensemble == ensemble).map(
             |period| Row {
