@@ -91,6 +91,53 @@ fn an_ensemble_goes_back_to_a_time_and_is_rebuilt_with_its_last_writes() -> Resu
     Ok(())
 }
 
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn the_chain_survives_a_new_ca_and_hibernation_and_expires_with_its_backups() -> Result<()> {
+    let scenario = Scenario::under("lasting-log", Rules::for_ensembles(&[1]).room_for(1, ARCHIVER_MIB))?;
+    let store = Store::s3_on(HOST)?;
+    let mut bucket = destination(&scenario, &store, "keys", SECRET_KEY)?;
+    bucket["encryption"] = encryption(&scenario, "key")?;
+    let ensemble = Ensemble::create(&scenario, "zk", 1)?;
+    ensemble.patch(&json!({"spec": {"jobResources": {"memory": "64Mi"}}}))?;
+    let spec = json!({"schedule": "0 0 29 2 *", "log": {}, "retention": {"keepLast": 1}, "template": {"destination": bucket}});
+    scenario.apply(&object("ZkBackupSchedule", "rare", spec))?;
+    period(&scenario)?;
+    let log = || Ok::<_, anyhow::Error>(scenario.get("zkbackupschedules/rare")?["status"]["log"].take());
+    let (first, chunk) = (log()?, store.s3_keys()?.into_iter().find(|key| key.starts_with("zke-log/")));
+
+    for (hibernate, state) in [(true, "delete"), (false, "create")] {
+        ensemble.patch(&json!({"spec": {"hibernate": hibernate}}))?;
+        scenario.run(&format!("wait deployment/rare-log-archiver --for={state} --timeout=3m"))?;
+    }
+    ensemble.wait_until_ready()?;
+    let phase = |status: &Value| status["tls"]["internal"]["phase"].clone();
+    let settled = phase(&ensemble.object()?["status"]);
+    scenario.run("annotate zke/zk zkensemble.dev/caRotatedAt=now")?;
+    ensemble.wait_for_status("the begin of the rotation", |status| phase(status) != settled)?;
+    ensemble.wait_for_status("the end of the rotation", |status| phase(status) == settled)?;
+    // The archiver needs its new certificate only for a new connection.
+    scenario.run("delete pod zk-0")?;
+    wait_for("the restarted member", READY_LIMIT, || zke(&scenario, "ls /").map(Some))?;
+
+    // This tree does not fit the first Job of the replay.
+    let fill = "import sys, kazoo.client\nzk = kazoo.client.KazooClient(sys.argv[1]); zk.start(60)\n\
+                for n in range(80): zk.create(f'/n{n}', bytes([n + 1]) * 10**6)";
+    scenario.python_pod("fill", &["-c", fill, &ensemble.service_address()?], None)?;
+    let until = typed(&scenario, "date --utc +%FT%T.%NZ")?;
+    zke(&scenario, "rm /n79")?;
+    let manifest = restore(&scenario, "grown", json!({"path": "/n79", "until": until.trim()}))?;
+    ensure!(expect(&scenario, &manifest, "Succeeded")?["subtree"]["created"] == 1);
+
+    // The backup after this restore replaces the first one.
+    wait_for("a period that begins later", READY_LIMIT, || {
+        Ok((text(&log()?["periods"][0]["from"]) > text(&first["periods"][0]["from"])).then_some(()))
+    })?;
+    ensure!(log()?["chain"]["id"] == first["chain"]["id"], "{first:#} became {:#}", log()?);
+    ensure!(!store.s3_keys()?.contains(&chunk.context("no chunk was stored")?), "the first chunk is kept");
+    Ok(())
+}
+
 /// Waits until the status of the schedule has a period of the present ensemble id.
 fn period(scenario: &Scenario) -> Result<()> {
     let id = ensemble_id(scenario)?;

@@ -23,7 +23,7 @@ use crate::model::ensemble::Ensemble;
 
 /// The time limit of a Job that replays. It is enough for a week of 5,000 writes per second.
 pub const DEADLINE_S: i64 = 6 * 3_600;
-/// Label on the Job. While such a Job runs, the schedules of its namespace delete no backup.
+/// Label on the Job. While such a Job runs, the schedules with `spec.log` in its namespace delete no backup.
 const LABEL: &str = "zkensemble.dev/replay";
 /// Annotation on the Job: its destination as JSON. The schedule that has named it may change.
 const DESTINATION_ANNOTATION: &str = "zkensemble.dev/destination";

@@ -81,6 +81,11 @@ impl State {
         if let Self::Running { chain, .. } = self { Some(chain) } else { None }
     }
 
+    pub fn chain_without_period(&self, schedule: &ZkBackupSchedule) -> Option<&Chain> {
+        let mut periods = recorded(schedule).into_iter().flat_map(|log| &log.periods);
+        self.chain().filter(|chain| periods.all(|period| period.chain != chain.id))
+    }
+
     pub fn refusal(&self) -> Option<JobFailure> {
         if let Self::Refused(refusal) = self { Some(refusal.clone()) } else { None }
     }

@@ -35,6 +35,8 @@ const INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 const AFTER_FAILURE: SignedDuration = SignedDuration::from_hours(1);
 /// With `spec.log`, a new period is unknown until a listing succeeds.
 const AFTER_FAILURE_WITH_LOG: SignedDuration = SignedDuration::from_mins(6);
+/// The shortest time between two listings while a period is expected.
+const UNTIL_LISTED: SignedDuration = SignedDuration::from_secs(20);
 /// The pause while the Job exists. No watch reports its end.
 const WHILE_RUNNING: Duration = Duration::from_secs(2);
 /// The number of backups in one argument. Linux limits each argument to 128 KiB.
@@ -138,6 +140,11 @@ fn is_due(
         || observation.others.iter().any(|backup| backup.metadata.deletion_timestamp.is_some());
     let after_failure = if schedule.spec.log.is_some() { AFTER_FAILURE_WITH_LOG } else { AFTER_FAILURE };
     let interval = if last.found.is_some() { INTERVAL } else { after_failure };
+    // A period is listed only after the log has reached its backup, which is usually at the next chunk.
+    let unlisted = observation.log.chain_without_period(schedule);
+    let base = success.filter(|start| unlisted.is_some_and(|chain| start.0 >= chain.since.0));
+    let interval =
+        base.map_or(interval, |start| (now.duration_since(start.0) / 2).clamp(UNTIL_LISTED, interval));
     now.duration_since(last.time.0).abs() >= interval
         || !removes && success.is_some_and(|start| start.0 > last.time.0)
 }

@@ -24,7 +24,7 @@ use crate::pod::pod_template::TLS_PATH;
 const LABEL: &str = "zkensemble.dev/log-archiver";
 /// Annotation on the pod: the versions of the destination's Secrets. A container reads its variables only at its start.
 const KEYS_ANNOTATION: &str = "zkensemble.dev/keys-revision";
-/// The memory unless `jobResources` has an amount. It is twice what the archiver needs, whatever the size of the tree.
+/// The memory unless `jobResources` has more. It is twice what the archiver needs, whatever the size of the tree.
 const MEMORY: &str = "128Mi";
 
 pub async fn apply(
@@ -112,7 +112,10 @@ fn pod(ensemble: &Ensemble, destination: &Destination, image: String) -> PodSpec
         command.push(format!("--address={}:{}", names.host(&member), ADMIN_PORT.1));
     }
     let mut resources = ensemble.spec.job_resources.clone();
-    resources.entry("memory".to_owned()).or_insert_with(|| Quantity(MEMORY.to_owned()));
+    let least = Quantity(MEMORY.to_owned());
+    if resources.get("memory").and_then(Quantity::as_u64) < least.as_u64() {
+        resources.insert("memory".to_owned(), least);
+    }
     let mut pod = job::pod(Some(ensemble), image, command, &resources);
     pod.restart_policy = None;
     archive::attach(&mut pod, destination, Mount::Writable);

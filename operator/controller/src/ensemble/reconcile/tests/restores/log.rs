@@ -111,6 +111,13 @@ async fn each_chain_gets_a_backup_and_the_status_shows_periods_and_gaps() {
     assert_eq!([&period["from"], &period["until"]], ["1970-01-01T00:00:02Z", "1970-01-01T00:01:00Z"]);
     assert!(good.count(BACKUP) == 1 && good.lag().unwrap() < 600);
 
+    // The destination was listed before the log had reached the backup.
+    let ago = |seconds| (Timestamp::now() - jiff::SignedDuration::from_secs(seconds)).to_string();
+    let listed = good.with(good.find(BACKUP).0, json!({"status": {"startTime": ago(70)}}));
+    let listed = listed.with(SCHEDULE, json!({"status": {"destination": {"time": ago(60)}}}));
+    let unlisted = listed.with(SCHEDULE, json!({"status": {"log": {"periods": null}}}));
+    assert_eq!([listed.scheduled().await.count("jobs/"), unlisted.scheduled().await.count("jobs/")], [0, 1]);
+
     let after_gap = |answer: &mut StatusResponse| {
         let report = report(answer);
         (report.chain, report.gap_from_ms) = ("c2".to_owned(), 60_900);
