@@ -9,12 +9,11 @@ use std::io::{self, Read};
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf as _, Bytes};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 
 use self::client::Client;
 use crate::access::Access;
@@ -26,8 +25,6 @@ use crate::manifest::Manifest;
 pub(crate) const FILES_MAX: usize = 200_000;
 /// Parallel requests for small objects: a thousand manifests then take a few seconds.
 const REQUESTS_AT_A_TIME: usize = 16;
-/// The chunks of a download that are received ahead of its reader. Each has less than half a MiB.
-const CHUNKS_AHEAD: usize = 8;
 
 /// The size and the age of an object or a file.
 #[derive(Clone, Copy)]
@@ -84,14 +81,13 @@ impl Bucket {
     }
 
     pub fn download(self: &Arc<Self>, key: &str) -> Result<Download, Error> {
-        let mut body = self.call("read", key, async |path| self.client().get(path).await)?.into_stream();
-        let (received, chunks) = mpsc::channel(CHUNKS_AHEAD);
-        let receiver = self.runtime.spawn(async move {
-            while let Some(chunk) = body.next().await
-                && received.send(chunk).await.is_ok()
-            {}
-        });
-        Ok(Download { chunks, receiver, rest: Bytes::new(), key: key.to_owned(), bucket: self.clone() })
+        let chunks = self.call("read", key, async |path| self.client().get(path).await)?.into_stream();
+        Ok(Download {
+            chunks: chunks.fuse().boxed(),
+            rest: Bytes::new(),
+            key: key.to_owned(),
+            bucket: self.clone(),
+        })
     }
 
     /// Whether an object exists. It uses GET, because the answer to HEAD does not show whether the bucket is missing.
@@ -193,8 +189,7 @@ impl Bucket {
 
 /// A reader of one object. After a broken connection, it continues at the same offset. Its errors wrap an [`Error`].
 pub(crate) struct Download {
-    chunks: mpsc::Receiver<object_store::Result<Bytes>>,
-    receiver: JoinHandle<()>,
+    chunks: BoxStream<'static, object_store::Result<Bytes>>,
     rest: Bytes,
     key: String,
     bucket: Arc<Bucket>,
@@ -203,16 +198,10 @@ pub(crate) struct Download {
 impl Read for Download {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
-            let next = self.bucket.call("read", &self.key, async |_| self.chunks.recv().await.transpose());
+            let next = self.bucket.call("read", &self.key, async |_| self.chunks.try_next().await);
             let Some(chunk) = next.map_err(io::Error::other)? else { return Ok(0) };
             self.rest = chunk;
         }
         (&mut self.rest).reader().read(buf)
-    }
-}
-
-impl Drop for Download {
-    fn drop(&mut self) {
-        self.receiver.abort();
     }
 }

@@ -28,7 +28,7 @@ fn main() -> anyhow::Result<ExitCode> {
     match command {
         None => serve_with(|| run(&serve)),
         Some(Action::Once(command)) => {
-            if matches!(*command, commands::Command::ArchiveLog(_)) {
+            if matches!(*command, commands::Command::ArchiveLog(_) | commands::Command::Backup(_)) {
                 use_small_pages();
             }
             Ok(commands::run(*command))

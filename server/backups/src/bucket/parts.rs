@@ -7,16 +7,17 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{mem, panic};
 
+use bytes::Bytes;
 use object_store::multipart::PartId;
 
 use super::Bucket;
 use crate::error::{Error, if_found};
 
-/// The usual size of a part. S3 requires at least 5 MiB.
-const PART_BYTES_MIN: u64 = 8 << 20;
+/// The usual size of a part: the smallest that S3 allows, because a Job holds three of them in memory.
+const PART_BYTES_MIN: u64 = 5 << 20;
 /// S3 allows 10,000 parts. The rest is for the checksums and the encryption, which add less than 0.1 %.
 const PARTS_MAX: u64 = 9_900;
-/// The number of parts that are sent at a time. With the one that is filled, they fit into a Job with 64 MiB.
+/// The number of parts that are sent at a time. A third one is filled meanwhile.
 const SENDING_MAX: usize = 2;
 /// After a part that took longer, parts are sent one by one. On a slow link, two could exceed the time limit of a request.
 const QUICK: Duration = Duration::from_secs(5);
@@ -29,10 +30,16 @@ pub(crate) struct Parts {
     /// The size of all parts except the last. Some stores refuse parts of different sizes.
     part_bytes: usize,
     unsent: Vec<u8>,
-    /// The threads that send a part, in the order of the parts. Each also returns the time that it took.
-    sending: VecDeque<JoinHandle<Result<(PartId, Duration), Error>>>,
+    /// The parts that are being sent, in their order.
+    sending: VecDeque<JoinHandle<Result<Sent, Error>>>,
     is_quick: bool,
     sent: Vec<PartId>,
+}
+
+struct Sent {
+    id: PartId,
+    took: Duration,
+    buffer: Bytes,
 }
 
 impl Parts {
@@ -82,26 +89,31 @@ impl Parts {
     }
 
     fn begin_part(&mut self) -> Result<(), Error> {
+        let buffer = Bytes::from(mem::take(&mut self.unsent));
         while self.sending.len() >= if self.is_quick { SENDING_MAX } else { 1 } {
             self.await_oldest()?;
         }
         let (bucket, key, id) = (self.bucket.clone(), self.key.clone(), self.id.clone());
-        let (number, part) = (self.sent.len() + self.sending.len(), mem::take(&mut self.unsent).into());
+        let (number, part) = (self.sent.len() + self.sending.len(), buffer.clone().into());
         let thread = thread::Builder::new().spawn(move || {
             let begun = Instant::now();
             let sent = bucket
                 .call("write", &key, async |path| bucket.client().put_part(path, &id, number, part).await)?;
-            Ok((sent, begun.elapsed()))
+            Ok(Sent { id: sent, took: begun.elapsed(), buffer })
         });
         self.sending.push_back(thread.map_err(|error| Error::io("start a thread", &error))?);
         Ok(())
     }
 
+    /// Waits for the oldest part, and takes its buffer for the next one. No bytes may be unsent.
     fn await_oldest(&mut self) -> Result<(), Error> {
         let Some(thread) = self.sending.pop_front() else { return Ok(()) };
-        let (part, took) = thread.join().unwrap_or_else(|panic| panic::resume_unwind(panic))?;
-        self.sent.push(part);
+        let Sent { id, took, buffer } = thread.join().unwrap_or_else(|panic| panic::resume_unwind(panic))?;
+        self.sent.push(id);
         self.is_quick = took < QUICK;
+        // The allocator keeps freed memory for a while, so a new buffer for each part would raise the peak.
+        self.unsent = buffer.try_into_mut().map(Vec::from).unwrap_or_default();
+        self.unsent.clear();
         Ok(())
     }
 }

@@ -189,7 +189,7 @@ fn a_repeated_part_keeps_its_place_and_a_refused_one_fails_the_backup() {
     let _turn = turn();
     let scene = Scene::new(Store::s3().unwrap());
     // The archive has four parts.
-    scene.add_nodes(30, 900_000);
+    scene.add_nodes(20, 900_000);
     let backup = |status| {
         let (store, mut refusal) = (scene.store.address, Some(Message::answer(status, "")));
         let proxy = Proxy::start(move |request| {
