@@ -22,6 +22,8 @@ pub struct History {
     pub(crate) nodes: Vec<Node>,
     pub(crate) dump: Option<Dump>,
     sources: usize,
+    /// A `sync` that was answered before this time guarantees nothing.
+    barriers_from_us: u64,
 }
 
 #[derive(Debug)]
@@ -131,6 +133,23 @@ impl History {
         let mut history = History::default();
         history.append(reader)?;
         Ok(history)
+    }
+
+    /// Declares that ZooKeeper may have served until the first reply of the last epoch. Its `sync` can miss a write that
+    /// another server has just acknowledged. All other checks still apply to that time.
+    #[must_use]
+    pub fn with_take_over(self) -> History {
+        let replies =
+            self.operations.iter().filter_map(|operation| operation.zxid.zip(operation.returned_us));
+        let first_of_last_epoch = replies.min_by_key(|(zxid, at_us)| (-(zxid >> 32), *at_us));
+        History { barriers_from_us: first_of_last_epoch.map_or(0, |(_, at_us)| at_us), ..self }
+    }
+
+    /// Whether `operation` is a `sync` after which its session must see every write that was acknowledged before it.
+    pub(crate) fn is_barrier(&self, operation: &Operation) -> bool {
+        matches!(operation.op, Op::Sync { .. })
+            && operation.answer().is_some()
+            && operation.returned_us >= Some(self.barriers_from_us)
     }
 
     /// Adds another file, with other processes and the same clock.

@@ -80,7 +80,7 @@ impl<'a> Session<'a> {
         if operation.is_unknown() {
             return None;
         }
-        if let (Op::Sync { .. }, Some(_)) = (&operation.op, operation.answer()) {
+        if history.is_barrier(operation) {
             let known = changes.acknowledged_before(operation.invoked_us);
             if let Some((zxid, write)) =
                 known.filter(|known| self.floor.is_none_or(|(_, floor, _)| floor < known.0))

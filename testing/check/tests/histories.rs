@@ -183,3 +183,14 @@ fn a_process_can_be_in_only_one_file() {
     let error = history.append(line.as_bytes()).unwrap_err().to_string();
     assert!(error.contains("a process that is also in an earlier file"), "{error}");
 }
+
+#[test]
+fn a_stale_sync_is_accepted_only_before_a_take_over() {
+    let stale = include_str!("histories/stale-sync.jsonl");
+    let next_epoch = r#"{"event": "invoke", "at_us": 4000, "process": "ben", "id": 5, "session": 34, "op": {"sync": {"path": "/job"}}}
+{"event": "return", "at_us": 4100, "process": "ben", "id": 5, "zxid": 8589934592, "ok": {}}"#;
+    let findings = |text: &str| {
+        check(&History::read(text.as_bytes()).unwrap().with_take_over(), &Options::default()).findings.len()
+    };
+    assert_eq!([stale, &format!("{stale}{next_epoch}")].map(findings), [2, 0]);
+}

@@ -1,4 +1,4 @@
-//! The random clients and the checker, for servers and faults of another test.
+//! The random clients and the checker, for a test in which zkd takes over from ZooKeeper.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Error, Result, ensure};
 use tokio::runtime::{Builder, Runtime};
+use zke_check::History;
 
 use crate::judge;
 use crate::load::Load;
@@ -46,7 +47,7 @@ impl CheckedLoad {
         let mut findings = self.load.end(&self.runtime)?;
         let (tree, zxid) = judge::equal_tree(&self.runtime, members).map_err(Error::msg)?;
         judge::dump(&self.record, tree, zxid);
-        let judgement = judge::judge(self.record.take());
+        let judgement = judge::judge(History::of(self.record.take()).map(History::with_take_over));
         findings.extend(judgement.findings);
         ensure!(findings.is_empty(), "{}", findings.join("\n"));
         Ok(judgement.operations)

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use tokio::runtime::Runtime;
-use zke_check::History;
 use zke_check::event::Event;
+use zke_check::{History, HistoryError};
 
 use crate::admin::{self, Admin, Tree};
 use crate::ensemble::Ensemble;
@@ -126,8 +126,8 @@ fn digests(ensemble: &Ensemble, record: &Arc<Record>) -> Result<Option<String>> 
 }
 
 /// Runs the checker.
-pub fn judge(events: Vec<Event>) -> Judgement {
-    let history = match History::of(events) {
+pub fn judge(history: Result<History, HistoryError>) -> Judgement {
+    let history = match history {
         Ok(history) => history,
         Err(error) => {
             let findings = vec![format!("the history cannot be read: {error}")];

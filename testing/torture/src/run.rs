@@ -45,7 +45,7 @@ pub fn run(row: &Row, seed: u64, zkd: &Path, folder: &Path) -> Result<Summary> {
     };
     let (mut operations, mut undecided) = (0, Vec::new());
     if !events.is_empty() {
-        let judgement = judge::judge(events.clone());
+        let judgement = judge::judge(zke_check::History::of(events.clone()));
         operations = judgement.operations;
         findings.extend(judgement.findings);
         undecided = judgement.too_hard;

@@ -405,7 +405,7 @@ fn synced(history: &History) -> Vec<Option<u64>> {
         for item in &process.stream {
             let Item::Returned(index) = item else { continue };
             let operation = &history.operations[*index];
-            if let (Op::Sync { .. }, Some(_)) = (&operation.op, operation.answer()) {
+            if history.is_barrier(operation) {
                 since = Some(operation);
             }
             let since = since.filter(|sync| operation.op.is_read() && sync.session == operation.session);
