@@ -103,6 +103,12 @@ pub trait DiskFile: Send + Sync + 'static {
     fn clear(&self, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+
+    /// Whether [`DiskFile::allocate`] or [`DiskFile::clear`] has left blocks that were neither written nor read since.
+    /// False if that is unknown.
+    fn has_marked_blocks(&self) -> bool {
+        false
+    }
 }
 
 /// Reads exactly `buf.len()` bytes.

@@ -34,6 +34,7 @@ mod spare;
 mod thread;
 mod view;
 mod writer;
+mod zeros;
 
 use std::ops::Range;
 use std::sync::Arc;

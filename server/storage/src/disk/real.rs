@@ -180,6 +180,15 @@ impl DiskFile for RealFile {
         Ok(())
     }
 
+    #[cfg(target_os = "linux")]
+    fn has_marked_blocks(&self) -> bool {
+        use std::os::unix::fs::MetadataExt as _;
+        let Ok(file) = self.file.metadata() else { return false };
+        // A file system that compresses turns written zeros into holes too, but those use no space.
+        file.blocks() * 512 >= file.len()
+            && rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Hole(0)).is_ok_and(|hole| hole < file.len())
+    }
+
     fn allocate(&self, len: u64) -> io::Result<()> {
         match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             // Some file systems cannot reserve space, for example NFS before 4.2.

@@ -17,6 +17,7 @@ use super::LogOptions;
 use super::index::{Index, Position, Slot};
 use super::record::{self, ALIGN, Frame, HEADER_BYTES, Head, Record};
 use super::segment::{self, Segment, Window};
+use super::zeros::Zeros;
 use crate::{Disk, DiskFile, StorageError};
 
 /// A log after recovery. All of it is durable.
@@ -29,6 +30,8 @@ pub(super) struct RecoveredLog<F> {
     pub end: u64,
     /// Set if the remains of an unfinished flush were erased.
     pub torn: Option<TornTail>,
+    /// The zeros in the rest of the last segment.
+    pub zeros: Zeros,
 }
 
 /// The place where an unfinished flush was removed.
@@ -54,6 +57,8 @@ pub(super) fn recover<D: Disk>(
     disk: &D,
     options: &LogOptions,
 ) -> Result<Option<RecoveredLog<D::File>>, StorageError> {
+    // This comes first, because blocks that were read no longer show as holes.
+    let zeros = newest_zeros(disk).unwrap_or(Zeros::Written);
     let Some(ReadBack { index, segments, next_seq, tail, leftovers }) = read_back(disk, options.member)?
     else {
         return Ok(None);
@@ -62,7 +67,13 @@ pub(super) fn recover<D: Disk>(
     make_durable(last(&segments), &tail, &leftovers)?;
     // The previous process may have ended between a rename and its sync.
     disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
-    Ok(Some(RecoveredLog { index, next_seq, end: tail.offset, torn, segments }))
+    Ok(Some(RecoveredLog { index, next_seq, end: tail.offset, torn, segments, zeros }))
+}
+
+/// Returns the zeros of the last segment, if it can be opened.
+fn newest_zeros(disk: &impl Disk) -> Option<Zeros> {
+    let name = disk.list().ok()?.into_iter().rfind(|name| segment::parse_name(name).is_some())?;
+    Some(if disk.open(&name).ok()?.has_marked_blocks() { Zeros::Marked } else { Zeros::Written })
 }
 
 /// The place of the unfinished flush that recovery removes, if any.

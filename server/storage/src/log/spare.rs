@@ -8,6 +8,7 @@ use std::io;
 
 use super::job::Job;
 use super::reserve::Reserve;
+use super::zeros::Zeros;
 use crate::disk::{SYNC_EVERY_BYTES, UNFINISHED, remove_if_exists};
 use crate::{Disk, DiskFile, StorageError};
 
@@ -18,30 +19,13 @@ pub(super) const SPARE: &str = "log.spare";
 /// The size of one write of zeros over old content: the same as for a new file.
 const ZEROS_BYTES: usize = 64 << 10;
 
-/// The average size of a flush from which zeros cost more than the journal, whose commit writes about four blocks.
-const LARGE_FLUSH_BYTES: u64 = 16 << 10;
-
-/// The way in which a segment gets its zeros.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Zeros {
-    /// Every byte is written twice, but no flush of the log needs a commit of the file system's journal.
-    Written,
-    /// The file system only marks the blocks as empty.
-    Marked,
-}
-
-impl Zeros {
-    /// Chooses the way that writes less, if the next segment is used like one that got `bytes` in `flushes`.
-    pub fn after(bytes: u64, flushes: u64) -> Zeros {
-        if bytes >= flushes.max(1) * LARGE_FLUSH_BYTES { Zeros::Marked } else { Zeros::Written }
-    }
-}
-
 pub(super) struct Spare<D: Disk> {
     disk: D,
     bytes: u64,
     reserve: Reserve<D>,
     state: State,
+    /// The zeros that the spare segment has or is getting. `Written` if there is none.
+    zeros: Zeros,
     background: bool,
 }
 
@@ -53,6 +37,8 @@ enum State {
     Waiting(u64),
     Making(Job),
     Erasing(Job),
+    /// The thread has failed. The error is handled when the segment is needed.
+    Failed(StorageError),
 }
 
 impl<D: Disk> Spare<D> {
@@ -70,7 +56,7 @@ impl<D: Disk> Spare<D> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => State::Missing,
             Err(error) => return Err(StorageError::io("open", SPARE, error)),
         };
-        Ok(Spare { disk, bytes, reserve, state, background: false })
+        Ok(Spare { disk, bytes, reserve, state, zeros: Zeros::Written, background: false })
     }
 
     /// Allows [`Spare::prepare`] to use a thread.
@@ -83,8 +69,28 @@ impl<D: Disk> Spare<D> {
         match self.state {
             State::Used | State::Erasing(_) => true,
             State::Waiting(bytes) => bytes == self.bytes,
-            State::Missing | State::Making(_) => false,
+            State::Missing | State::Making(_) | State::Failed(_) => false,
         }
+    }
+
+    pub fn zeros(&self) -> Zeros {
+        self.zeros
+    }
+
+    /// Whether a segment of the normal length with written zeros can be taken without waiting.
+    pub fn is_written(&self) -> bool {
+        self.zeros == Zeros::Written && matches!(self.state, State::Waiting(bytes) if bytes == self.bytes)
+    }
+
+    /// Takes the next step towards [`Spare::is_written`], and never waits for the thread.
+    pub fn write_zeros(&mut self) {
+        if matches!(&self.state, State::Making(job) | State::Erasing(job) if job.has_ended()) {
+            self.state = self.finish(self.bytes).map_or_else(State::Failed, |()| State::Waiting(self.bytes));
+        }
+        if self.zeros == Zeros::Marked && matches!(self.state, State::Waiting(_)) {
+            (self.state, self.zeros) = (State::Used, Zeros::Written);
+        }
+        self.prepare(Zeros::Written);
     }
 
     /// Starts to create the spare segment or to erase its old content, if threads are allowed.
@@ -96,7 +102,7 @@ impl<D: Disk> Spare<D> {
         };
         // If the thread cannot be started, the work is done when the segment is needed.
         if let Ok(state) = started {
-            self.state = state;
+            (self.state, self.zeros) = (state, zeros);
         }
     }
 
@@ -107,6 +113,16 @@ impl<D: Disk> Spare<D> {
 
     /// Ensures that [`Spare::take`] finds a segment of length `bytes`. Changes nothing if this fails.
     pub fn ensure(&mut self, bytes: u64) -> Result<(), StorageError> {
+        match self.finish(bytes) {
+            Err(error) if error.is_full() => self.take_reserve(bytes, error)?,
+            made => made?,
+        }
+        self.state = State::Waiting(bytes);
+        Ok(())
+    }
+
+    /// Completes a spare segment of length `bytes` without the reserve. The caller sets the state.
+    fn finish(&mut self, bytes: u64) -> Result<(), StorageError> {
         let made = match std::mem::replace(&mut self.state, State::Missing) {
             State::Waiting(there) if there == bytes => Ok(()),
             State::Used if bytes == self.bytes => erase(&self.disk, bytes, Zeros::Written),
@@ -122,20 +138,21 @@ impl<D: Disk> Spare<D> {
                 failed => failed,
             },
             State::Missing => self.make(bytes),
+            State::Failed(error) => Err(error),
         };
-        match made {
-            Err(error) if error.is_full() => self.take_reserve(bytes, error)?,
-            made => made?,
+        // Only the thread marks blocks, and only those of a normal segment.
+        if made.is_err() || bytes != self.bytes {
+            self.zeros = Zeros::Written;
         }
-        self.state = State::Waiting(bytes);
-        Ok(())
+        made
     }
 
     /// Returns a file of `bytes` zeros with the name [`SPARE`]. The caller syncs and renames it.
-    pub fn take(&mut self, bytes: u64) -> Result<D::File, StorageError> {
+    pub fn take(&mut self, bytes: u64) -> Result<(D::File, Zeros), StorageError> {
         self.ensure(bytes)?;
         self.state = State::Missing;
-        self.disk.open(SPARE).map_err(|e| StorageError::io("open", SPARE, e))
+        let file = self.disk.open(SPARE).map_err(|e| StorageError::io("open", SPARE, e))?;
+        Ok((file, std::mem::replace(&mut self.zeros, Zeros::Written)))
     }
 
     fn make(&self, bytes: u64) -> Result<(), StorageError> {
@@ -228,14 +245,6 @@ fn len(file: &impl DiskFile) -> Result<u64, StorageError> {
 mod tests {
     use super::*;
     use crate::RealDisk;
-
-    #[test]
-    fn zeros_are_written_only_for_small_flushes() {
-        assert_eq!(
-            [100_000, 1_000].map(|flushes| Zeros::after(32 << 20, flushes)),
-            [Zeros::Written, Zeros::Marked]
-        );
-    }
 
     #[test]
     fn new_and_reused_segments_contain_only_zeros_in_both_ways() {

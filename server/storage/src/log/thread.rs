@@ -8,7 +8,7 @@
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -16,7 +16,7 @@ use super::driver::{Done, LogDriver};
 use super::record::Record;
 use super::view::View;
 use super::writer::{NumberedRecord, Writer};
-use super::{Entry, Log, LogId, LogReader, Vote};
+use super::{Entry, Log, LogId, LogReader, Vote, zeros};
 use crate::{Disk, StorageError};
 
 /// The size of the queue. If it is full, callers wait. This happens only if the disk is slower than
@@ -64,6 +64,8 @@ struct WriteQueue {
     /// Whether a batch is being written, by the log's thread or by a caller. New operations are
     /// written after it.
     writing: bool,
+    /// Whether the log's thread must call [`Writer::review_zeros`]. This counts as an operation.
+    is_review_due: bool,
     /// Whether an operation was refused as out of order, which means that the callers' view of the log is wrong.
     refused: bool,
     closed: bool,
@@ -138,14 +140,14 @@ impl<D: Disk> LogThread<D> {
     }
 
     /// Writes the pending records in the calling thread. Does nothing if a write is in progress, because the writing
-    /// thread picks them up. If a new segment is needed, leaves the work to the log's thread.
+    /// thread picks them up. If a new segment or a review is needed, leaves the work to the log's thread.
     fn write_here(&self) {
         let mut waiting = self.queue.state.lock();
         if waiting.writing {
             return;
         }
         let mut writer = self.writer.lock();
-        if writer.fitting(&waiting.records) < waiting.records.len() {
+        if waiting.is_review_due || writer.fitting(&waiting.records) < waiting.records.len() {
             self.queue.work.notify_one();
             return;
         }
@@ -165,7 +167,7 @@ impl<D: Disk> LogThread<D> {
 
 impl WriteQueue {
     fn is_empty(&self) -> bool {
-        self.records.is_empty() && self.done.is_empty()
+        self.records.is_empty() && self.done.is_empty() && !self.is_review_due
     }
 
     /// Takes all pending operations and marks a write as in progress. The caller must clear that
@@ -195,6 +197,7 @@ impl WriteQueue {
 
 fn run<D: Disk>(writer: &Mutex<Writer<D>>, view: &View<D::File>, queue: &Queue) {
     let _answers = AnswerPendingOnDrop(queue);
+    let (begun, mut needs_review) = (Instant::now(), true);
     let mut waiting = queue.state.lock();
     loop {
         match waiting.take() {
@@ -203,10 +206,14 @@ fn run<D: Disk>(writer: &Mutex<Writer<D>>, view: &View<D::File>, queue: &Queue) 
                 queue.room.notify_all();
                 let result = write(&mut writer.lock(), &mut batch, view, queue);
                 batch.answer(result);
+                needs_review = writer.lock().review_zeros(begun.elapsed());
                 waiting = queue.state.lock();
                 waiting.writing = false;
             }
             None if waiting.closed => return,
+            None if needs_review => {
+                waiting.is_review_due |= queue.work.wait_for(&mut waiting, zeros::PERIOD).timed_out();
+            }
             None => queue.work.wait(&mut waiting),
         }
     }
@@ -220,7 +227,7 @@ fn write<D: Disk>(
     view: &View<D::File>,
     queue: &Queue,
 ) -> Result<(), StorageError> {
-    if batch.records.is_empty() {
+    if batch.records.is_empty() && !batch.done.is_empty() {
         return writer.write(&[], view);
     }
     let mut written = 0;

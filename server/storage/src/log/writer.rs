@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::LogOptions;
 use super::entry::LogId;
@@ -15,8 +16,9 @@ use super::record::{self, Head, Record};
 use super::recovery::RecoveredLog;
 use super::reserve::Reserve;
 use super::segment::{self, Segment};
-use super::spare::{SPARE, Spare, Zeros};
+use super::spare::{SPARE, Spare};
 use super::view::View;
+use super::zeros::{Load, Zeros};
 use crate::{Disk, DiskFile, StorageError};
 
 pub(super) struct Writer<D: Disk> {
@@ -36,9 +38,11 @@ pub(super) struct Writer<D: Disk> {
     buffer: Vec<u8>,
     /// The space that must stay free at the end of the last segment.
     kept_bytes: u64,
-    /// The bytes and the number of the flushes that this process has written to the last segment.
-    flushed_bytes: u64,
-    flushes: u64,
+    load: Load,
+    /// The zeros in the rest of the last segment.
+    zeros: Zeros,
+    /// Whether the last segment ends as soon as the spare one has written zeros.
+    ends_early: bool,
     failed: bool,
 }
 
@@ -52,6 +56,10 @@ const CLOSED_BYTES: u64 = record::HEADER_BYTES as u64;
 /// The space reserved in every segment for purges while there is no next segment: four purges, each with its mark. Each
 /// purge frees a segment, and one free segment is enough to continue.
 const PURGES_BYTES: u64 = 4 * 64;
+
+/// The free space, in segments, below which no segment ends early: enough for the spare segment, its successor and the
+/// reserve.
+const EARLY_END_FREE_SEGMENTS: u64 = 4;
 
 impl<D: Disk> Writer<D> {
     /// Continues a log that was recovered.
@@ -73,8 +81,9 @@ impl<D: Disk> Writer<D> {
             purged: PurgedSegments::open(disk.clone())?,
             buffer: Vec::new(),
             kept_bytes: CLOSED_BYTES + PURGES_BYTES,
-            flushed_bytes: 0,
-            flushes: 0,
+            load: Load::default(),
+            zeros: found.zeros,
+            ends_early: false,
             failed: false,
             disk,
             options,
@@ -96,8 +105,9 @@ impl<D: Disk> Writer<D> {
             purged: PurgedSegments::open(disk.clone())?,
             buffer: Vec::new(),
             kept_bytes: CLOSED_BYTES + PURGES_BYTES,
-            flushed_bytes: 0,
-            flushes: 0,
+            load: Load::default(),
+            zeros: Zeros::Written,
+            ends_early: false,
             failed: false,
             disk,
             options,
@@ -132,17 +142,38 @@ impl<D: Disk> Writer<D> {
             }
         }
         self.sync()?;
-        self.flushes += 1;
+        self.load.add_flush(placed.iter().map(|(.., position)| u64::from(position.bytes)).sum());
         view.publish(&placed, self.segments.iter());
         self.drop_purged(view)?;
         self.mark()?;
         // Prepare the next segment when this one is half full: it is then ready in time, and a small log needs none.
         if self.offset > self.current().bytes / 2 {
-            self.spare.prepare(Zeros::after(self.flushed_bytes, self.flushes));
+            self.spare.prepare(self.load.zeros());
         }
         view.set_next_segment(self.spare.is_ready());
         self.failed = false;
         Ok(())
+    }
+
+    /// Detects a burst, and returns to written zeros after it. Returns true if it must be called again after a
+    /// [period](super::zeros::PERIOD), even without a write.
+    ///
+    /// Zeros are never written to the last segment, where they could overwrite a record. It ends early instead, as if
+    /// the next record did not fit.
+    pub fn review_zeros(&mut self, now: Duration) -> bool {
+        if self.failed {
+            return false;
+        }
+        if self.load.end_period(now) {
+            let is_calm = self.load.zeros() == Zeros::Written;
+            let has_room = |free| free >= EARLY_END_FREE_SEGMENTS * self.options.segment_bytes;
+            self.ends_early =
+                is_calm && self.zeros == Zeros::Marked && self.disk.available_bytes().is_ok_and(has_room);
+            if self.ends_early || is_calm && self.spare.zeros() == Zeros::Marked {
+                self.spare.write_zeros();
+            }
+        }
+        [self.load.zeros(), self.zeros, self.spare.zeros()].contains(&Zeros::Marked)
     }
 
     /// The number of `records` that fit into the current segment and need no space on the volume.
@@ -227,7 +258,8 @@ impl<D: Disk> Writer<D> {
     }
 
     fn fits(&self, bytes: u64) -> bool {
-        self.offset + self.buffer.len() as u64 + bytes + self.kept_bytes <= self.current().bytes
+        let has_ended = self.ends_early && self.spare.is_written();
+        !has_ended && self.offset + self.buffer.len() as u64 + bytes + self.kept_bytes <= self.current().bytes
     }
 
     fn write_buffer(&mut self) -> Result<(), StorageError> {
@@ -238,7 +270,6 @@ impl<D: Disk> Writer<D> {
         let written = segment.file.write_at(self.offset, &self.buffer);
         written.map_err(|e| StorageError::io("write to", &segment::name(segment.first_seq), e))?;
         self.offset += self.buffer.len() as u64;
-        self.flushed_bytes += self.buffer.len() as u64;
         self.buffer.clear();
         // Release the memory after a large entry, because the next ones may be small.
         self.buffer.shrink_to(BUFFER_BYTES);
@@ -283,7 +314,7 @@ impl<D: Disk> Writer<D> {
             let name = &name;
             move |source| StorageError::io(attempt, name, source)
         };
-        let file = self.spare.take(len)?;
+        let (file, zeros) = self.spare.take(len)?;
         // Header and state must be durable before the file is renamed. The name must be durable before anything relies
         // on it.
         file.write_at(0, &start).map_err(failed("write the header of"))?;
@@ -301,7 +332,7 @@ impl<D: Disk> Writer<D> {
             last_index: None,
         });
         self.offset = start.len() as u64;
-        (self.flushed_bytes, self.flushes) = (0, 0);
+        (self.zeros, self.ends_early) = (zeros, false);
         self.next_seq += 1;
         self.durable_seq = self.next_seq;
         Ok(())
@@ -377,24 +408,4 @@ pub(super) struct NumberedRecord {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::SimDisk;
-    use crate::log::{Entry, Log, Payload};
-
-    /// Recovery ignores such a purge, so only the state of the writer shows whether it was written.
-    #[test]
-    fn an_overtaken_purge_is_not_written() {
-        let id = |index| LogId { term: 1, index };
-        let entry = |index| Entry { id: id(index), payload: Payload::Proposal(vec![7; 1000].into()) };
-        let options = LogOptions { segment_bytes: 4096, ..LogOptions::new(Default::default()) };
-        let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
-        log.append(&(0..9).map(entry).collect::<Vec<_>>());
-        log.flush().unwrap();
-        let overtaken = log.view.purge(id(0)).unwrap();
-        log.view.purge(id(5)).unwrap();
-        assert!(log.writer.purge_ahead(id(5), &log.view).unwrap());
-        log.writer.write(&overtaken, &log.view).unwrap();
-        assert_eq!(log.writer.head.purged, Some(id(5)));
-    }
-}
+mod tests;

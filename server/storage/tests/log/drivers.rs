@@ -5,8 +5,8 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use zke_storage::disk::Fault;
 use zke_storage::{
-    Disk, Entry, Log, LogDriver, LogId, LogInline, LogOptions, LogThread, Payload, RealDisk, SimDisk,
-    StorageError, Vote,
+    Disk, DiskFile, Entry, Log, LogDriver, LogId, LogInline, LogOptions, LogThread, Payload, RealDisk,
+    SimDisk, StorageError, Vote,
 };
 
 use crate::log::model::{MEMBER, small};
@@ -410,4 +410,28 @@ fn an_entry_longer_than_a_segment_can_use_the_reserve() {
     wait_until_full(&thread);
     disk.set_capacity_bytes(u64::MAX);
     answers.recv_timeout(TIMEOUT).expect("there is room").expect("durable");
+}
+
+/// The callers write all the time, so the log's thread has no work of its own.
+#[test]
+fn a_segment_that_an_earlier_process_left_without_written_zeros_ends_early() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = RealDisk::open(folder.path()).unwrap();
+    let options = LogOptions { segment_bytes: 4 << 20, ..LogOptions::new(MEMBER) };
+    drop(Log::open(disk.clone(), options.clone()).unwrap());
+    let newest = || disk.list().unwrap().into_iter().rfind(|name| name.starts_with("log-")).unwrap();
+    let first = newest();
+    std::fs::File::options().write(true).open(folder.path().join(&first)).unwrap().set_len(4_096).unwrap();
+    let file = disk.open(&first).unwrap();
+    file.allocate(options.segment_bytes).unwrap();
+    if !file.has_marked_blocks() {
+        return println!("skipped: this file system does not show marked blocks");
+    }
+    let log = LogThread::spawn(Log::open(disk.clone(), options).unwrap().0).unwrap();
+    let has_ended = (0..TIMEOUT.as_millis() as u64).any(|index| {
+        log.append_here(vec![entry(index)], Box::new(Result::unwrap));
+        std::thread::sleep(std::time::Duration::from_millis(1));
+        newest() != first
+    });
+    assert!(has_ended && !disk.open(&newest()).unwrap().has_marked_blocks());
 }
