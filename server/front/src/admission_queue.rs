@@ -1,8 +1,8 @@
 //! Lets clients wait for a moment if they connect while this member does not serve.
 //!
 //! After an election all members serve again within some 200 ms. A client that is refused meanwhile tries the next
-//! server, and some libraries (the one for Go) give up after one round. Existing connections are not kept: they are
-//! closed when the serving lease ends.
+//! server, and some libraries (the one for Go) give up after one round. Connections with a session are not kept:
+//! they are closed when the serving lease ends. A client that has got no answer by then waits here again.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -37,21 +37,22 @@ impl AdmissionQueue {
         WAITING_MAX - self.0.available_permits()
     }
 
-    /// Admits a client, now or within [`WAIT_MAX`]. Returns `None` if it has to try another server. See
-    /// [`Hub::admit`].
+    /// Admits a client, now or within [`WAIT_MAX`]. Returns `None` if it has to try another server, or if
+    /// `disconnected` completes while it waits. See [`Hub::admit`].
     pub async fn admit<R: AsyncRuntime>(
         &self,
         hub: &Hub,
         stop: &CancellationToken,
         client_origin: &ClientOrigin,
         may_read_only: bool,
+        disconnected: impl Future<Output = ()>,
     ) -> Option<Arc<Connection>> {
         let admit = || hub.admit(client_origin, may_read_only);
         if let Some(connection) = admit() {
             return Some(connection);
         }
         let _place = self.0.try_acquire().ok()?;
-        let mut deadline = pin!(R::sleep(WAIT_MAX));
+        let (mut deadline, mut disconnected) = (pin!(R::sleep(WAIT_MAX)), pin!(disconnected));
         loop {
             let mut opened = pin!(hub.opened());
             // Register for the notification before the check, so that no change is missed.
@@ -61,6 +62,8 @@ impl AdmissionQueue {
             }
             tokio::select! {
                 biased;
+                // A late attach would take the session from the client's next connection.
+                () = &mut disconnected => return None,
                 () = opened => {}
                 () = &mut deadline => return None,
                 () = stop.cancelled() => return None,

@@ -47,10 +47,12 @@ pub fn serve<R: AsyncRuntime>(
     from: impl AsyncRead + Unpin + Send,
     to: impl AsyncWrite + Unpin + Send,
 ) -> impl Future<Output = bool> {
-    let begun = Box::pin(begin(clients, client_origin, request));
+    let first = Box::new((client_origin, request));
     let mut input = Input::new(from, buffer);
     async move {
-        let Some((connection, is_attached)) = begun.await else { return false };
+        let Some((connection, is_attached)) = Box::pin(begin(clients, first, &mut input)).await else {
+            return false;
+        };
         let flushed = {
             let mut reader = Reader::new(clients, &connection, &mut input);
             // Pin the futures first, because `select!` needs twice the size of the futures that are moved into it.
@@ -82,23 +84,42 @@ pub fn serve<R: AsyncRuntime>(
 /// answer is already queued.
 async fn begin<R: AsyncRuntime>(
     clients: &Clients<R>,
-    client_origin: ClientOrigin,
-    request: ConnectRequest,
+    first: Box<(ClientOrigin, ConnectRequest)>,
+    input: &mut Input<impl AsyncRead + Unpin>,
 ) -> Option<(Arc<Connection>, bool)> {
+    let (client_origin, request) = &*first;
     if !clients.may_connect() {
         clients.stats.connections_rejected.add(1);
         clients.refusal_log.log(Some(client_origin.peer.ip()), &Reason::Throttled);
         return None;
     }
-    let has_long_xids = request.protocol_version == LONG_XIDS_VERSION;
-    if has_long_xids && clients.options.dialect != Dialect::Keeper {
+    if request.protocol_version == LONG_XIDS_VERSION && clients.options.dialect != Dialect::Keeper {
         clients.stats.connections_rejected.add(1);
         clients.refusal_log.log(Some(client_origin.peer.ip()), &Reason::LongXids);
         return None;
     }
+    let (connection, is_attached) = admit_and_attach(clients, client_origin, request, input).await?;
+    if connection.cause() != Some(Cause::NotServing) {
+        return Some((connection, is_attached));
+    }
+    // The lease from a failed leader can end during the election. Nothing was sent to this client yet, so it can wait
+    // like one that connects now.
+    clients.hub.forget(&connection);
+    admit_and_attach(clients, client_origin, request, input).await
+}
+
+/// One attempt of [`begin`].
+async fn admit_and_attach<R: AsyncRuntime>(
+    clients: &Clients<R>,
+    client_origin: &ClientOrigin,
+    request: &ConnectRequest,
+    input: &mut Input<impl AsyncRead + Unpin>,
+) -> Option<(Arc<Connection>, bool)> {
     let may_read_only = request.read_only == Some(true);
-    let Some(connection) =
-        clients.admission_queue.admit::<R>(&clients.hub, &clients.stop, &client_origin, may_read_only).await
+    let Some(connection) = clients
+        .admission_queue
+        .admit::<R>(&clients.hub, &clients.stop, client_origin, may_read_only, input.disconnected())
+        .await
     else {
         clients.stats.connections_rejected.add(1);
         // Do not log the refusal while this member shuts down: its clients connect to other members.
@@ -109,13 +130,14 @@ async fn begin<R: AsyncRuntime>(
         }
         return None;
     };
-    if let Err(error) = connection.add_first_identities(client_origin.subject, &clients.auth_config()) {
+    if let Err(error) = connection.add_first_identities(client_origin.subject.clone(), &clients.auth_config())
+    {
         tracing::info!(peer = %client_origin.peer, %error, "refusing a client's certificate");
         clients.stats.auth_failures.add(1);
         clients.hub.forget(&connection);
         return None;
     }
-    if has_long_xids {
+    if request.protocol_version == LONG_XIDS_VERSION {
         connection.long_xids.get_or_init(Box::default);
     }
     connection.choose_account(&clients.hub.watches);
@@ -126,7 +148,7 @@ async fn begin<R: AsyncRuntime>(
     let is_attached = tokio::select! {
         biased;
         () = connection.cut() => false,
-        is_attached = handshake::attach(clients, &connection, request) => is_attached,
+        is_attached = handshake::attach(clients, &connection, request.clone()) => is_attached,
     };
     if is_attached {
         clients.hub.touch(&connection);

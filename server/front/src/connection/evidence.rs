@@ -40,6 +40,10 @@ impl Connection {
         self.inner.lock().trace.record_cause(cause);
     }
 
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        self.inner.lock().trace.cause
+    }
+
     /// Runs `wait` before a request is queued, and records the request as unanswered. No arrival is recorded meanwhile,
     /// so the client seems silent even if it is not.
     pub(crate) async fn hold_back<T>(&self, wait: impl Future<Output = T>) -> T {

@@ -51,6 +51,17 @@ pub async fn first_bytes(from: &mut (impl AsyncRead + Unpin), buffer: &mut Bytes
     }
 }
 
+/// Returns when a client without a session has disconnected. Its early requests are added to `buffer`. If they exceed
+/// the size of a first message, reading stops, and the call never returns.
+pub(super) async fn disconnected(from: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) {
+    while buffer.len() < FIRST_MESSAGE_MAX_BYTES {
+        if !matches!(from.read_buf(buffer).await, Ok(1..)) {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
 /// Attaches `connection` to the session that its client asks for. Returns false if it gets no session. In that case,
 /// any answer is already queued.
 pub async fn attach<R: AsyncRuntime>(

@@ -212,6 +212,11 @@ impl<S: AsyncRead + Unpin> Input<S> {
         Self { socket, buffer, ahead: ReadAhead::default(), read_bytes: READ_MIN_BYTES }
     }
 
+    /// See [`handshake::disconnected`](super::handshake::disconnected).
+    pub async fn disconnected(&mut self) {
+        super::handshake::disconnected(&mut self.socket, &mut self.buffer).await;
+    }
+
     /// Appends bytes to the buffer. Returns their number, which is 0 if the peer has disconnected.
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let (bytes, room) = if let Some(bytes) = self.ahead.take() {

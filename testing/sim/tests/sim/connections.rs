@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use futures::future::join_all;
 use tokio::io::{duplex, empty, sink};
 use zke_client::{new_session, same_session};
+use zke_consensus::Options;
 use zke_front::admission::limits::Resource;
 use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::connection::{Arrival, Blocked, CloseStage};
@@ -50,6 +51,39 @@ fn an_abandoned_attach_does_not_take_a_session_from_its_next_connection() {
             );
         });
     }
+}
+
+/// With a session timeout of 1 s, the serving lease is about as long as an election on slow volumes.
+#[test]
+fn a_client_that_reconnects_during_an_election_is_served_by_the_first_member_that_it_tries() {
+    for seed in 0..30 {
+        let options = Options { session_timeout_ms_min: 1_000, ..Options::default() };
+        world::run_with(seed, options, move |world| async move {
+            let leader = world.start_with_session(3).await;
+            let first = Connection::open(&world, 0, leader, new_session(10_000)).await.expect("it serves");
+            (0..3).for_each(|member| world.set_flush_time_ms(member, Some(seed..seed + 10)));
+            world.sleep(Duration::from_millis(7 * seed)).await;
+            world.end(leader, world::End::Kill).await;
+            let again = same_session(&first.granted, Zxid(0));
+            let next = Connection::open(&world, 0, (leader + 1) % 3, again).await;
+            let mut next = next.unwrap_or_else(|| panic!("seed {seed}: the handshake got no answer"));
+            assert_eq!(next.granted.session_id, first.granted.session_id);
+            let replies = next.call(&[create("/after", "", 0)]).await;
+            assert!(replies.first().is_some_and(|reply| reply.result.is_ok()), "seed {seed}");
+        });
+    }
+}
+
+#[test]
+fn a_client_that_disconnects_while_it_waits_for_admission_gets_no_session() {
+    world::run(0, |world| async move {
+        let clients = world.process(world.start_with_session(1).await).expect("it runs").clients;
+        clients.hub.serve(false);
+        let origin = ClientOrigin::plain(([127, 0, 0, 1], 1).into(), clients.relay.clone());
+        let served = serve(&clients, origin, new_session(TIMEOUT_MS), BytesMut::new(), empty(), sink());
+        futures::join!(served, async { clients.hub.serve(true) });
+        assert_eq!(clients.stats.connection_requests.get(), 0);
+    });
 }
 
 /// An attach goes through the log, so it is not answered while the log has no room. The attempts last until those
