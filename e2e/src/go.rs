@@ -100,7 +100,7 @@ pub fn etcd(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     Ok(build(checkout, "testing/bench/etcd", &["tool".to_owned()], &[], step, progress)?.join("server"))
 }
 
-/// Builds the program that delays flushes and packets unless it exists, and returns it.
+/// Builds the program that delays disk writes and packets unless it exists, and returns it.
 pub fn slow(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     let step = "build the program for delays (once per machine)";
     Ok(build(checkout, "testing/bench/delay", &["./slow".to_owned()], &[], step, progress)?.join("slow"))

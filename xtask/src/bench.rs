@@ -109,10 +109,13 @@ pub struct Options {
     /// Measure the archiver of the log, and replays. Takes four minutes.
     #[arg(long, conflicts_with_all = ["minimal", "members", "parts", "shapes", "pod", "only", "baseline", "rounds", "quick"])]
     log_archive: bool,
-    /// Measure three members as in a cloud: slow flushes, a slow network, TLS, and half a core each. Also compares with
+    /// Measure three members as in a cloud: slow volumes, a slow network, TLS, with and without CPU limits. Also compares with
     /// etcd. Needs root.
     #[arg(long, conflicts_with_all = ["minimal", "members", "parts", "shapes"])]
     pod: bool,
+    /// With --pod, run only this case and those that it needs. Can be repeated.
+    #[arg(long = "case", value_name = "CASE", value_enum, value_delimiter = ',', requires = "pod")]
+    cases: Vec<pod::Case>,
 }
 
 pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<()> {

@@ -97,8 +97,6 @@ pub fn of(options: &Options) -> Plan {
     let quick = options.quick;
     let rounds = options.rounds.unwrap_or(if quick { 2 } else { 3 });
     let usual_ms = if quick { 700 } else { 4_000 };
-    // A CPU limit acts in periods of 100 ms, and a percentile needs many of them.
-    let usual_ms = if options.pod { 2 * usual_ms } else { usual_ms };
     let parts = match (&options.parts[..], &options.shapes[..]) {
         ([], []) => vec![Part::Workloads, Part::LargeTree, Part::LeaderKill],
         ([], _) => vec![Part::Workloads],

@@ -3,19 +3,24 @@
 //! A JVM with half a core needs minutes to warm up. So all ensembles start once and keep running, and one at a time gets
 //! a load.
 
+mod case;
 mod cpu_limit;
 mod members;
 mod results;
 mod setup;
 
 use std::fs;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use zke_kit::progress::Progress;
 
+pub use self::case::Case;
+use self::case::Case::*;
 use self::members::Members;
-use self::results::{Case, Results, Run};
+use self::results::{Results, Run};
+use self::setup::MEMBERS;
 pub use self::setup::Setup;
 use super::Options;
 use super::plan::Plan;
@@ -25,6 +30,8 @@ use crate::servers::Product;
 
 /// With this setting, one snapshot follows the other.
 const ENDLESS_SNAPSHOTS: &str = "snapCount=100";
+/// The time from the end of a burst to the next measurement.
+const AFTER_BURST: Duration = Duration::from_secs(5);
 
 /// Measures all cases. The process must have been started by [`Setup::enter`].
 pub fn measure(setup: &Setup, options: &Options, plan: &Plan, progress: &Progress) -> Result<()> {
@@ -38,20 +45,27 @@ pub fn measure(setup: &Setup, options: &Options, plan: &Plan, progress: &Progres
             Ok(())
         })?;
     }
-    rounds(&ensembles, &[Case::Highest, Case::Lone], plan, &mut results, progress)?;
-    let highest = median(results.of(plan.products[0], Case::Highest).map(|run| run.measured.ops_per_s));
-    results.fixed_rate = (highest.context("no rate was measured")? / 2.0).ceil() as u32;
-    rounds(&ensembles, &[Case::Fixed, Case::Writes], plan, &mut results, progress)?;
+    let rounds = |ensembles: &[Members<'_>], cases: &[Case], results: &mut Results| {
+        let cases = Vec::from_iter(cases.iter().copied().filter(|case| case.runs(&options.cases)));
+        if cases.is_empty() { Ok(()) } else { rounds(ensembles, &cases, plan, results, progress) }
+    };
+    rounds(&ensembles, &[Unlimited, Highest, Lone, AtFollower, Ten, Thousand], &mut results)?;
+    let highest = |product: &Product| median(results.of(*product, Highest).map(|run| run.measured.ops_per_s));
+    let slowest = plan.products.iter().filter_map(highest).reduce(f64::min);
+    results.fixed_rate = (slowest.unwrap_or_default() / 2.0).ceil() as u32;
+    rounds(&ensembles, &[Fixed, Writes, TenOfKb], &mut results)?;
     // Large values come last, because they make the snapshots and etcd's history larger.
-    rounds(&ensembles, &[Case::LargeWrites], plan, &mut results, progress)?;
+    rounds(&ensembles, &[LargeWrites, Burst, TenAfterBurst, LoneAfterBurst], &mut results)?;
     ensembles.clear();
-    for &product in plan.products.iter().filter(|product| matches!(product, Product::Zkd | Product::Baseline))
-    {
+    let takes_snapshots = |product: &&Product| {
+        matches!(product, Product::Zkd | Product::Baseline) && Snapshots.runs(&options.cases)
+    };
+    for &product in plan.products.iter().filter(takes_snapshots) {
         let members = progress.step(&format!("create a large tree in {}", product.name()), |_| {
             let members = Members::start(setup, options, product, ENDLESS_SNAPSHOTS)?;
             members.fill(plan).map(|()| members)
         })?;
-        rounds(&[members], &[Case::Snapshots], plan, &mut results, progress)?;
+        rounds(&[members], &[Snapshots], &mut results)?;
     }
     results.publish(&setup.results)
 }
@@ -65,21 +79,13 @@ fn warm_up(members: &Members<'_>, plan: &Plan) -> Result<WarmUp> {
         begun.elapsed() >= if warm_up::is_steady(cpu_us) { shortest } else { 2 * plan.warm_up_limit }
     };
     while !is_done(&cpu_us) {
-        for case in [Case::Highest, Case::Writes] {
-            members.load(&case.arguments(0), Duration::ZERO, (shortest / 12).max(plan.ramp))?;
+        for case in [Unlimited, Writes] {
+            members.load(case, 0, Duration::ZERO, (shortest / 12).max(plan.ramp))?;
         }
-        cpu_us.push(
-            members.load(&Case::Lone.arguments(0), Duration::ZERO, 2 * plan.ramp)?.server_cpu_us_per_op,
-        );
+        cpu_us.push(members.load(Lone, 0, Duration::ZERO, 2 * plan.ramp)?.server_cpu_us_per_op);
     }
     let (is_steady, seconds) = (warm_up::is_steady(&cpu_us), begun.elapsed().as_secs_f64());
-    Ok(WarmUp {
-        product: members.product,
-        members: members::COUNT,
-        is_steady,
-        seconds,
-        cpu_us_per_write: cpu_us,
-    })
+    Ok(WarmUp { product: members.product, members: MEMBERS, is_steady, seconds, cpu_us_per_write: cpu_us })
 }
 
 fn rounds(
@@ -103,11 +109,21 @@ fn rounds(
 }
 
 fn run(members: &Members<'_>, case: Case, plan: &Plan, fixed_rate: u32) -> Result<Run> {
-    let before = written_bytes()?;
-    let measured = members.load(&case.arguments(fixed_rate), plan.ramp, plan.measure)?;
+    let (bytes, periods) = (written_bytes()?, members.periods()?);
+    let measure = if case.has_percentile() { 2 * plan.measure } else { plan.measure };
+    let measured = members.load(case, fixed_rate, plan.ramp, measure)?;
+    let ended = Instant::now();
+    let throttled =
+        periods.iter().zip(members.periods()?).map(|([throttled_before, before], [throttled, all])| {
+            100.0 * (throttled - throttled_before) / (all - before).max(1.0)
+        });
+    let throttled_percent = throttled.fold(0.0, f64::max);
     let disk_bytes_per_write =
-        (written_bytes()? - before) / measured.writes.max(1) as f64 / f64::from(members::COUNT);
-    Ok(Run { product: members.product, case, disk_bytes_per_write, measured })
+        (written_bytes()? - bytes) / measured.writes.max(1) as f64 / f64::from(MEMBERS);
+    if case == Burst {
+        sleep(AFTER_BURST.saturating_sub(plan.ramp + ended.elapsed()));
+    }
+    Ok(Run { product: members.product, case, disk_bytes_per_write, throttled_percent, measured })
 }
 
 /// Returns the bytes that this machine has sent to its disks. Unlike the counters of a process, this includes the

@@ -13,16 +13,18 @@ import (
 
 const samples = 101
 
-// check prints, as JSON, how long flushes of a new file and round trips to far take. This program has no C library.
+// check prints, as JSON, how long flushes of written and of new blocks, and round trips to far take.
 func check(name, far string) {
 	file, err := os.Create(name)
 	must("create a file", err)
 	defer os.Remove(name)
-	flushMs := func(flush func(int) error) float64 {
+	flushMs := func(stride int64) float64 {
+		var at int64
 		return medianMs(func() {
-			_, err := file.WriteAt([]byte{1}, 0)
+			at += stride
+			_, err := file.WriteAt([]byte{1}, at)
 			must("write", err)
-			must("flush", flush(int(file.Fd())))
+			must("flush", unix.Fdatasync(int(file.Fd())))
 		})
 	}
 	listener, err := net.ListenTCP("tcp4", nil)
@@ -38,7 +40,7 @@ func check(name, far string) {
 		must("receive", err)
 	}
 	roundTripMs := medianMs(func() { pass(client, server); pass(server, client) })
-	fmt.Printf(`{"flush_ms": %f, "round_trip_ms": %f}`, min(flushMs(unix.Fsync), flushMs(unix.Fdatasync)), roundTripMs)
+	fmt.Printf(`{"flush_ms": %f, "new_block_flush_ms": %f, "round_trip_ms": %f}`, flushMs(0), flushMs(blockBytes), roundTripMs)
 }
 
 func medianMs(work func()) float64 {

@@ -1,10 +1,11 @@
-// Command slow runs a program with the delays of a cloud: slow flushes and a slow network.
+// Command slow runs a program with the delays of a cloud.
 //
-//	slow run FLUSH ROUND_TRIP NEAR FAR PROGRAM...
+//	slow network ROUND_TRIP NEAR FAR PROGRAM...
+//	slow volume WRITE FOLDER PROGRAM...
 //	slow check FILE FAR
 //
-// The kernel applies both delays, so they reach every descendant, whether it calls the C library or not.
-// It needs root, and a network namespace of its own.
+// The delays are in devices, so they apply to every system call. It needs root, and namespaces of its own for the
+// network and for mounts.
 package main
 
 import (
@@ -21,16 +22,20 @@ const schedulerSlots = 8
 
 func main() {
 	log.SetFlags(0)
+	runtime.GOMAXPROCS(schedulerSlots)
 	switch words := os.Args[1:]; {
 	case len(words) == 3 && words[0] == "check":
 		check(words[1], words[2])
-	case len(words) > 5 && words[0] == "run":
-		runtime.GOMAXPROCS(schedulerSlots)
-		mirror(words[3], words[4], duration(words[2])/2)
-		delayFlushes(duration(words[1]))
-		os.Exit(run(words[5:]...))
+	case len(words) > 4 && words[0] == "network":
+		mirror(words[2], words[3], duration(words[1])/2)
+		os.Exit(run(words[4:]...))
+	case len(words) > 3 && words[0] == "volume":
+		unmount := mountVolume(words[2], duration(words[1]))
+		code := run(words[3:]...)
+		unmount()
+		os.Exit(code)
 	default:
-		log.Fatal("usage: slow run FLUSH ROUND_TRIP NEAR FAR PROGRAM... | slow check FILE FAR")
+		log.Fatal("usage: slow network ROUND_TRIP NEAR FAR PROGRAM... | slow volume WRITE FOLDER PROGRAM... | slow check FILE FAR")
 	}
 }
 

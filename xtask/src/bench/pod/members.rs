@@ -1,4 +1,4 @@
-//! Three members of any product, with TLS and a CPU limit, which reach each other over the slow network.
+//! Three members of any product, with TLS, slow volumes and a CPU limit, which reach each other over the slow network.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -12,13 +12,13 @@ use zke_kit::ports::free_ports;
 use zke_kit::program::Program;
 use zke_kit::server::Server;
 
-use super::cpu_limit;
-use super::setup::{FAR, Setup};
+use super::case::{Case, First};
+use super::cpu_limit::Group;
+use super::setup::{FAR, MEMBERS, Setup};
 use crate::bench::plan::Plan;
 use crate::bench::{FILL_LIMIT, LOAD_LIMIT, Options, SETTINGS};
 use crate::servers::{self, Product, Programs};
 
-pub const COUNT: u8 = 3;
 /// Time limit for the start of three JVMs with half a core each.
 const START_LIMIT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -27,6 +27,7 @@ pub struct Members<'a> {
     pub product: Product,
     setup: &'a Setup,
     members: Vec<(Server, Ports)>,
+    groups: Vec<Group>,
 }
 
 #[derive(Clone, Copy)]
@@ -41,17 +42,22 @@ struct Ports {
 impl<'a> Members<'a> {
     /// Starts the members, with this additional line in `zoo.cfg`.
     pub fn start(setup: &'a Setup, options: &Options, product: Product, setting: &str) -> Result<Self> {
-        let free = free_ports(4 * usize::from(COUNT))?;
+        let free = free_ports(4 * usize::from(MEMBERS))?;
         let named =
             |&[clients, peers, elections, status]: &[u16; 4]| Ports { clients, peers, elections, status };
         let all: Vec<_> = free.as_chunks().0.iter().map(named).collect();
         let command = command(setup, options, product)?;
-        let mut members = Vec::new();
+        let (mut members, mut groups) = (Vec::new(), Vec::new());
         for (number, &ports) in (1..).zip(&all) {
             let name = format!("{}-{}", product.name(), ports.status);
-            let command = [cpu_limit::command(&name)?, command.clone()].concat();
-            let mut server =
-                Server::new(command, &setup.folder.join(name), (Ipv4Addr::LOCALHOST, ports.status).into());
+            let group = Group::create(&name)?;
+            let command = [group.command(), command.clone()].concat();
+            groups.push(group);
+            let mut server = Server::new(
+                command,
+                &setup.volume(number).join(name),
+                (Ipv4Addr::LOCALHOST, ports.status).into(),
+            );
             if product == Product::Etcd {
                 fs::write(server.config(), etcd_config(setup, &server, ports, &all))
                     .context("configure etcd")?;
@@ -62,13 +68,22 @@ impl<'a> Members<'a> {
             server.launch()?;
             members.push((server, ports));
         }
-        Ok(Members { product, setup, members })
+        Ok(Members { product, setup, members, groups })
     }
 
-    /// Runs the load generator with these arguments, and fails if a reply is wrong.
-    pub fn load(&self, words: &str, ramp: Duration, measure: Duration) -> Result<Measurement> {
+    /// Runs the load generator with the CPU limit of the case, and fails if a reply is wrong.
+    pub fn load(
+        &self,
+        case: Case,
+        fixed_rate: u32,
+        ramp: Duration,
+        measure: Duration,
+    ) -> Result<Measurement> {
+        self.groups.iter().try_for_each(|group| group.limit(case.cpu()))?;
+        let words = case.arguments(fixed_rate);
         let words = format!("{words} --warm-up-ms {} --measure-ms {}", ramp.as_millis(), measure.as_millis());
-        let output = self.generator()?.args(words.split(' ')).within(LOAD_LIMIT + ramp + measure).output();
+        let output =
+            self.generator(case.first())?.args(words.split(' ')).within(LOAD_LIMIT + ramp + measure).output();
         let measured: Measurement = serde_json::from_str(&output.with_context(|| self.logs())?)?;
         let cause = measured.first_error.as_deref().unwrap_or("wrong replies");
         ensure!(
@@ -79,21 +94,27 @@ impl<'a> Members<'a> {
         Ok(measured)
     }
 
+    /// Returns [`Group::periods`] of each member.
+    pub fn periods(&self) -> Result<Vec<[f64; 2]>> {
+        self.groups.iter().map(Group::periods).collect()
+    }
+
     pub fn fill(&self, plan: &Plan) -> Result<()> {
-        self.generator()?
+        self.generator(First::Leader)?
             .args(plan.tree_arguments("fill"))
             .within(FILL_LIMIT)
             .run()
             .with_context(|| self.logs())
     }
 
-    /// Returns the load generator for all members. Its first connection goes to the leader.
-    fn generator(&self) -> Result<Program> {
+    /// Returns the load generator for all members.
+    fn generator(&self, first: First) -> Result<Program> {
+        let first = self.leader()? + usize::from(first == First::Follower);
         let mut program = Program::new(self.setup.binaries.join("zke-load"))
             .arg("--ca")
             .arg(self.setup.folder.join("ca.crt"))
             .args((self.product == Product::Etcd).then_some("--etcd"));
-        for (server, ports) in self.members.iter().cycle().skip(self.leader()?).take(COUNT.into()) {
+        for (server, ports) in self.members.iter().cycle().skip(first).take(MEMBERS.into()) {
             program = program
                 .args([format!("--server=127.0.0.1:{}", ports.clients), format!("--pid={}", server.pid()?)]);
         }

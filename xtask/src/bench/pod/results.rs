@@ -1,4 +1,4 @@
-//! The cases of `bench --pod`, and the table of their results.
+//! The results of `bench --pod`, and their table.
 
 use std::fs;
 use std::path::Path;
@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use serde::Serialize;
 use zke_bench_results::Measurement;
 
+use super::case::Case;
 use super::setup::{Delays, Setup};
 use crate::bench::machine::Machine;
 use crate::bench::plan::Plan;
@@ -14,51 +15,36 @@ use crate::bench::table::{aligned, median, number, shown};
 use crate::bench::warm_up::WarmUp;
 use crate::servers::Product;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Case {
-    Highest,
-    /// The load of `Highest`, at half of the first product's highest rate.
-    Fixed,
-    /// Like `Fixed`, while all members write snapshots of a large tree.
-    Snapshots,
-    Lone,
-    Writes,
-    LargeWrites,
-}
-
-impl Case {
-    /// Returns the arguments for the load generator.
-    pub fn arguments(self, fixed_rate: u32) -> String {
-        let load = match self {
-            Case::Highest => "--op mixed --connections 256",
-            Case::Fixed | Case::Snapshots => &format!("--op mixed --connections 256 --rate {fixed_rate}"),
-            Case::Lone => "--op set --connections 1",
-            Case::Writes => "--op set --connections 256",
-            Case::LargeWrites => "--op set --connections 32 --bytes 10000 --keys 100",
-        };
-        format!("{load} --window 1")
-    }
-}
-
 type Row = (&'static str, Case, fn(&Run) -> f64);
 
-const ROWS: [Row; 15] = [
-    ("256 clients, 10 % writes: highest rate, per second", Case::Highest, |run| run.measured.ops_per_s),
+const RATE: fn(&Run) -> f64 = |run| run.measured.ops_per_s;
+
+const ROWS: [Row; 25] = [
+    ("half a core: 256 clients, 10 % writes, per second", Case::Highest, RATE),
     ("… CPU per request, µs", Case::Highest, |run| run.measured.server_cpu_us_per_op),
     ("… memory of all members, MiB", Case::Highest, |run| run.measured.memory.now_mib),
-    ("the same at a fixed rate: served per second", Case::Fixed, |run| run.measured.ops_per_s),
-    ("… CPU per request, µs", Case::Fixed, |run| run.measured.server_cpu_us_per_op),
+    ("… throttled periods, %", Case::Highest, |run| run.throttled_percent),
+    ("the same at the fixed rate, per second", Case::Fixed, RATE),
     ("… p50 of writes, ms", Case::Fixed, |run| run.measured.write_p50_ms),
     ("… p99 of writes, ms", Case::Fixed, |run| run.measured.write_p99_ms),
+    ("… throttled periods, %", Case::Fixed, |run| run.throttled_percent),
     ("… p99 of writes during snapshots, ms", Case::Snapshots, |run| run.measured.write_p99_ms),
-    ("… disk bytes per write and member", Case::Fixed, |run| run.disk_bytes_per_write),
-    ("a lone write at the leader: p50, ms", Case::Lone, |run| run.measured.p50_ms),
-    ("… CPU, µs", Case::Lone, |run| run.measured.server_cpu_us_per_op),
-    ("256 clients that only write: per second", Case::Writes, |run| run.measured.ops_per_s),
-    ("… disk bytes per write and member", Case::Writes, |run| run.disk_bytes_per_write),
-    ("32 clients that write 10 kB: per second", Case::LargeWrites, |run| run.measured.ops_per_s),
+    ("256 writers, per second", Case::Writes, RATE),
+    ("32 writers of 10 kB, per second", Case::LargeWrites, RATE),
     ("… disk bytes per write and member", Case::LargeWrites, |run| run.disk_bytes_per_write),
+    ("no CPU limit: 256 clients, 10 % writes, per second", Case::Unlimited, RATE),
+    ("1 writer at the leader, per second", Case::Lone, RATE),
+    ("… p50, ms", Case::Lone, |run| run.measured.p50_ms),
+    ("… CPU per write, µs", Case::Lone, |run| run.measured.server_cpu_us_per_op),
+    ("1 writer at a follower: p50, ms", Case::AtFollower, |run| run.measured.p50_ms),
+    ("10 writers, per second", Case::Ten, RATE),
+    ("10 writers of 1 kB, per second", Case::TenOfKb, RATE),
+    ("1,000 writes per second: p50, ms", Case::Thousand, |run| run.measured.write_p50_ms),
+    ("… p99, ms", Case::Thousand, |run| run.measured.write_p99_ms),
+    ("a burst: 32 writers of 100 kB, per second", Case::Burst, RATE),
+    ("… disk bytes per write and member", Case::Burst, |run| run.disk_bytes_per_write),
+    ("after it: 10 writers of 1 kB, per second", Case::TenAfterBurst, RATE),
+    ("after it: 1 writer of 20 kB, per second", Case::LoneAfterBurst, RATE),
 ];
 
 #[derive(Serialize)]
@@ -66,6 +52,8 @@ pub struct Run {
     pub product: Product,
     pub case: Case,
     pub disk_bytes_per_write: f64,
+    /// The share of the periods in which the CPU limit has stopped the busiest member.
+    pub throttled_percent: f64,
     #[serde(flatten)]
     pub measured: Measurement,
 }
@@ -82,7 +70,7 @@ pub struct Results {
 
 impl Results {
     pub fn new(setup: &Setup, plan: &Plan) -> Result<Results> {
-        let (machine, delays) = (Machine::inspect(&setup.folder)?, setup.check_delays()?);
+        let (machine, delays) = (Machine::inspect(&setup.volume(1))?, setup.check_delays()?);
         Ok(Results {
             machine,
             delays,
@@ -111,14 +99,14 @@ impl Results {
     fn conditions(&self) -> String {
         let Self {
             machine: Machine { cores, processor, .. },
-            delays: Delays { flush_ms, round_trip_ms },
+            delays: Delays { flush_ms, new_block_flush_ms, round_trip_ms },
             ..
         } = self;
         let others = median(self.runs.iter().map(|run| run.measured.others_cores));
         let stolen = median(self.runs.iter().map(|run| run.measured.stolen_cores));
         let mut text = format!(
-            "Three members with TLS and half a core each, on {cores} cores ({processor}). Medians of all rounds.\n\
-             A program without the C library measured {flush_ms:.1} ms for a flush, and {round_trip_ms:.1} ms for a round trip.\n\
+            "Three members with TLS, on {cores} cores ({processor}). Medians and ranges of all rounds.\n\
+             A flush took {flush_ms:.1} ms, one into a new block {new_block_flush_ms:.1} ms, and a round trip {round_trip_ms:.1} ms.\n\
              The delays and other programs used {} cores, and the steal time was {}. The fixed rate is {} per second.\n",
             shown(others),
             shown(stolen),
@@ -135,9 +123,22 @@ impl Results {
             [name.to_owned()].into_iter().chain(self.products.iter().copied().map(cell)).collect()
         };
         let mut table = vec![line("", &|product| product.name().to_owned())];
-        for (name, case, value) in ROWS {
-            table.push(line(name, &|product| shown(median(self.of(product, case).map(value)))));
+        let was_run = |(_, case, _): &Row| self.runs.iter().any(|run| run.case == *case);
+        for (name, case, value) in ROWS.into_iter().filter(was_run) {
+            table.push(line(name, &|product| with_range(self.of(product, case).map(value).collect())));
         }
         aligned(&table)
+    }
+}
+
+/// Formats the median, and the range if the values differ.
+fn with_range(mut values: Vec<f64>) -> String {
+    values.sort_by(f64::total_cmp);
+    let median = shown(median(values.iter().copied()));
+    match values[..] {
+        [lowest, .., highest] if lowest < highest => {
+            format!("{median} ({}–{})", number(lowest), number(highest))
+        }
+        _ => median,
     }
 }

@@ -1,4 +1,4 @@
-//! Starts this command again in namespaces with slow flushes and a slow network, and checks both delays there.
+//! Starts this command again in namespaces with slow volumes and a slow network, and checks both delays there.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,9 @@ use super::cpu_limit;
 use crate::bench::plan::Plan;
 use crate::servers::{Product, Programs};
 
-const FLUSH_MS: f64 = 2.0;
+/// The number of members of each product. Those with the same number share a volume.
+pub const MEMBERS: u8 = 3;
+const DEVICE_WRITE_MS: f64 = 2.0;
 const ROUND_TRIP_MS: f64 = 1.0;
 /// Both addresses lead to the namespace itself, the second one with the delay. They are from the range for documentation.
 const NEAR: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
@@ -28,7 +30,13 @@ pub const FAR: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
 const VARIABLE: &str = "ZKE_BENCH_POD";
 /// Each step has a time limit of its own.
 const RUN_LIMIT: Duration = Duration::from_secs(24 * 3_600);
-const NEEDS: [(&str, &str); 3] = [("unshare", "util-linux"), ("ip", "iproute2"), ("openssl", "openssl")];
+const NEEDS: [(&str, &str); 5] = [
+    ("unshare", "util-linux"),
+    ("losetup", "mount"),
+    ("mkfs.ext4", "e2fsprogs"),
+    ("ip", "iproute2"),
+    ("openssl", "openssl"),
+];
 
 /// The programs and folders of a run.
 #[derive(Serialize, Deserialize)]
@@ -42,10 +50,11 @@ pub struct Setup {
     pub results: PathBuf,
 }
 
-/// The median times that a program without the C library has measured.
+/// The measured delays, as medians.
 #[derive(Serialize, Deserialize)]
 pub struct Delays {
     pub flush_ms: f64,
+    pub new_block_flush_ms: f64,
     pub round_trip_ms: f64,
 }
 
@@ -77,9 +86,16 @@ impl Setup {
 
     /// Runs the command line of this process with the delays.
     pub fn enter(&self) -> Result<()> {
-        let succeeded = Program::from(isolated())
+        let mut program = Program::from(isolated())
             .arg(&self.slow)
-            .args(format!("run {FLUSH_MS}ms {ROUND_TRIP_MS}ms {NEAR} {FAR}").split(' '))
+            .args(format!("network {ROUND_TRIP_MS}ms {NEAR} {FAR}").split(' '));
+        for number in 1..=MEMBERS.into() {
+            program = program
+                .arg(&self.slow)
+                .args(["volume", &format!("{DEVICE_WRITE_MS}ms")])
+                .arg(self.volume(number));
+        }
+        let succeeded = program
             .arg(env::current_exe().context("find this program")?)
             .args(env::args_os().skip(1))
             .env(VARIABLE, serde_json::to_string(self)?)
@@ -90,13 +106,19 @@ impl Setup {
         Ok(())
     }
 
+    /// Returns the slow volume of the member with this number, counted from 1.
+    pub fn volume(&self, number: usize) -> PathBuf {
+        self.folder.join(format!("volume-{number}"))
+    }
+
     /// Measures the delays, and fails if they do not reach a child of this process.
     pub fn check_delays(&self) -> Result<Delays> {
-        let check = Program::new(&self.slow).arg("check").arg(self.folder.join("check")).arg(FAR.to_string());
+        let check =
+            Program::new(&self.slow).arg("check").arg(self.volume(1).join("check")).arg(FAR.to_string());
         let delays: Delays = serde_json::from_str(&check.output()?).context("parse the measured delays")?;
-        let Delays { flush_ms, round_trip_ms } = delays;
+        let Delays { flush_ms, round_trip_ms, .. } = delays;
         ensure!(
-            flush_ms >= FLUSH_MS && round_trip_ms >= ROUND_TRIP_MS,
+            flush_ms >= DEVICE_WRITE_MS && round_trip_ms >= ROUND_TRIP_MS,
             "the delays do not work on this kernel: a flush took {flush_ms} ms, and a round trip {round_trip_ms} ms"
         );
         Ok(delays)
