@@ -20,7 +20,7 @@ use crate::runtime::detach;
 use crate::transport::link_frame::FromLeader;
 use crate::types::{CommittedLeaderId, Completion, Payload, TypeConfig};
 
-/// Maximum number of appends whose result is not known yet. A member sends at most four batches at a time, and there
+/// Maximum number of appends whose result is not known yet. A member sends at most eight batches at a time, and there
 /// are at most nine members, so this only limits what a faulty member could do.
 pub(super) const APPENDS_UNRESOLVED_MAX: usize = 1_024;
 /// The pause before an origin is asked to resend what Raft refused. A leader that lost its quorum refuses everything at

@@ -65,6 +65,6 @@ mod tests {
 
     #[test]
     fn the_oldest_batch_is_dropped_at_the_limit() {
-        assert_eq!(kept_of(1..=9), [2, 3, 4, 5, 6, 7, 8, 9]);
+        assert_eq!(kept_of(1..=17), Vec::from_iter(2..=17));
     }
 }

@@ -34,7 +34,10 @@ pub const BATCH_COMMANDS_MAX: usize = 512;
 pub const BATCH_BYTES_MAX: usize = 512 << 10;
 /// Maximum number of batches that are sent and not applied yet. While this many are pending, new commands are
 /// collected into larger batches. Under load, one fdatasync therefore serves many writes.
-pub const BATCHES_IN_FLIGHT_MAX: usize = 4;
+/// A leader of 0.2.0 queues at most eight batches of a member.
+pub const BATCHES_IN_FLIGHT_MAX: usize = 8;
+/// The size of the batches in flight, in full batches. A new write waits for all of them.
+const FULL_BATCHES_IN_FLIGHT_MAX: usize = 4;
 
 /// The backlog is full. Try again when [`Proposer::has_room`] returns true.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -182,9 +185,17 @@ impl Proposer {
     /// Whether [`Proposer::next_batch`] would return a batch.
     pub fn has_more(&self) -> bool {
         self.sent.is_some_and(|sent| {
-            sent < self.batches.len()
-                || sent < BATCHES_IN_FLIGHT_MAX && self.first_waiting() < self.first_queued
+            sent < self.batches.len() || self.first_waiting() < self.first_queued && self.has_room_in_flight()
         })
+    }
+
+    /// Whether one more batch may be in flight, even if it is full.
+    fn has_room_in_flight(&self) -> bool {
+        let others = FULL_BATCHES_IN_FLIGHT_MAX - 1;
+        let commands = (self.first_waiting() - self.outstanding().start) as usize;
+        let bytes: usize = self.batches.iter().map(|batch| batch.encoded.len()).sum();
+        let are_small = commands <= others * BATCH_COMMANDS_MAX && bytes <= others * BATCH_BYTES_MAX;
+        self.batches.len() < if are_small { BATCHES_IN_FLIGHT_MAX } else { FULL_BATCHES_IN_FLIGHT_MAX }
     }
 
     /// Returns the next batch to send, if there is one, and marks it as sent. `own_term` is the term in which this
@@ -271,7 +282,7 @@ impl Proposer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zke_tree::MemberId;
+    use zke_tree::{FollowStep, MemberId};
 
     fn proposer() -> Proposer {
         Proposer::new(Origin { member: MemberId(7), incarnation: 3 })
@@ -356,7 +367,18 @@ mod tests {
         propose(&mut proposer, 10);
         assert_eq!(spans(&mut proposer), []);
         proposer.applied(1);
-        assert_eq!(spans(&mut proposer), [(5, 14)]);
+        assert_eq!(spans(&mut proposer), [(9, 18)]);
+    }
+
+    #[test]
+    fn only_four_large_batches_are_in_flight() {
+        let mut proposer = proposer();
+        proposer.resume(1);
+        for _ in 0..BATCHES_IN_FLIGHT_MAX {
+            let transactions = vec![vec![7; BATCH_BYTES_MAX - 1_024].into()];
+            proposer.accept(Command::Follow(Box::new(FollowStep::Append { attempt: 1, transactions })));
+        }
+        assert_eq!(spans(&mut proposer).len(), 4);
     }
 
     #[test]
@@ -398,7 +420,7 @@ mod tests {
         propose(&mut proposer, BACKLOG_COMMANDS_MAX);
         assert_eq!(proposer.propose(Command::TakeControl {}), Err(Busy));
         proposer.resume(1);
-        assert_eq!(spans(&mut proposer).len(), BATCHES_IN_FLIGHT_MAX);
+        assert_eq!(spans(&mut proposer).len(), FULL_BATCHES_IN_FLIGHT_MAX);
         assert!(proposer.has_room());
     }
 }
