@@ -11,8 +11,8 @@ use crate::{DiskState, NodeState, Observed, ReplacePolicy};
 
 /// The time after which a lost disk is replaced. Until then, a user can undo a wrong mount or taint.
 pub const LOST_AFTER: Duration = Duration::from_secs(120);
-/// The time for which a fault's age is remembered while failed calls prevent observing the fault. The operator observes
-/// each fault at least once a minute.
+/// While a member cannot be observed, the timer of its fault keeps running for this time. That is longer than the minute
+/// between two observations, so one failed call does not restart the timer.
 const UNSEEN_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,9 @@
 //! Raft decides which entries can be purged: only those that its newest snapshot contains. It postpones a purge while
 //! it sends one of these entries to a member. If the log is short of room, such streams are ended, and their members get
 //! the snapshot. A quorum has these entries already.
+//!
+//! If a member of that quorum fails during the transfer, writes stop until it has ended. A deleted snapshot keeps its
+//! space while it is still being sent, so the leader can report a shortage meanwhile.
 
 use std::time::Duration;
 

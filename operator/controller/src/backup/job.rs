@@ -1,4 +1,7 @@
 //! Builds the Jobs that make and remove an archive. Pure.
+//!
+//! A removal has the groups of its backup and of the ensemble. If a later backup has given the claim yet another
+//! `fsGroup`, the removal can be denied, and the event `ArchiveLeftBehind` names the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -41,7 +41,7 @@ impl<T: ObjectStore + MultipartStore> Client for T {}
 struct Names {
     prefix: &'static str,
     endpoint: &'static str,
-    /// The sets of variables of which one is enough to sign requests.
+    /// Alternative sets of environment variables. Signing needs one complete set.
     keys: &'static [&'static [&'static str]],
 }
 

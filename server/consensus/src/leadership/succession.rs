@@ -126,7 +126,7 @@ pub(super) fn rank(reason: Reason, view: &View) -> Vec<Voter> {
     voters
 }
 
-/// Returns the best of the `ranked` voters that has caught up. A leader that does not work also tries one that has not.
+/// Returns the best of the `ranked` voters that has caught up. If none has, a failing leader tries one that lags.
 /// That voter may refuse, but the attempt ends the leader's heartbeats, so the others hold an election.
 pub(super) fn choose(reason: Reason, ranked: &[Voter]) -> Option<Voter> {
     let caught_up = ranked.iter().find(|voter| voter.has_caught_up());

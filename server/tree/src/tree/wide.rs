@@ -3,6 +3,8 @@
 //! Writers wait while a reader uses the state. Following the links between a million children takes 100 ms; taking
 //! references to the chunks with their names takes 0.1 ms. A chunk that a reader still uses is copied before it
 //! changes.
+//!
+//! Writers still wait once for a copy of all names, when a node becomes wide.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

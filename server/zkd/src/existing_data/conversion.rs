@@ -2,6 +2,8 @@
 //!
 //! As with `zkd recover`, the data stays and all ids are new, so a copy of the old directory cannot be confused with
 //! the converted one. The sessions continue. No client is served before the process has restarted.
+//!
+//! A server that has only ever had the unchanged built-in nodes counts as empty, because a package may have started it.
 
 use anyhow::{Context, bail};
 use tokio_util::sync::CancellationToken;

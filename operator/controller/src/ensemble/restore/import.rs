@@ -1,6 +1,9 @@
 //! Finds out whether any pod may still write to the claims of Apache ZooKeeper, and which server has the newest data.
 //!
 //! Each claim gets its own Job, because the volumes may be on different nodes.
+//!
+//! A ZooKeeper that runs again without a StatefulSet is missed while the operator is down, or the ensemble is suspended
+//! or hibernates. The checks end when the import's Job is deleted, or the ZkEnsemble is created again.
 
 use std::collections::BTreeSet;
 
