@@ -6,6 +6,7 @@ mod answers;
 mod content;
 mod definitions;
 mod fixtures;
+mod manual;
 mod server;
 mod site;
 
@@ -39,13 +40,6 @@ fn record() -> Result<()> {
         fixtures::describe_following(&zkd)?.write(&release.folder()?)?;
     }
     Ok(())
-}
-
-#[test]
-fn the_upgrade_page_names_the_present_apply_level() {
-    let sentence =
-        format!("Version {} has apply level {}.", env!("CARGO_PKG_VERSION"), zke_tree::newest_apply_level());
-    assert!(include_str!("../../../../docs/tasks/upgrade.md").contains(&sentence), "it must say: {sentence}");
 }
 
 #[test]
