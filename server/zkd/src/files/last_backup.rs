@@ -18,7 +18,7 @@ pub(crate) fn record(data_dir: &Path) -> io::Result<()> {
     let unfinished = format!("{FILE}-{:x}.tmp", rand::random::<u64>());
     let mut file = owner::create_file(&directory, &unfinished, Owner::of_disk(&directory))?;
     writeln!(file, "{}", UNIX_EPOCH.elapsed().unwrap_or_default().as_secs())?;
-    file.sync_data()?;
+    file.sync_all()?;
     renameat(&directory, &unfinished, &directory, FILE)?;
     directory.sync_all()
 }
