@@ -24,8 +24,9 @@ use crate::commands::report::{Failure, Outcome};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after repeated failures. Stores bill each request.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
-/// The number of intervals after which a seal is stored although there is no new entry.
-const IDLE_INTERVALS: u32 = 10;
+/// The number of intervals after which a seal is stored although there is no new entry. A replay to a recent time
+/// waits for it.
+const IDLE_INTERVALS: u32 = 2;
 /// The number of intervals after which a round ends. The next one notices deleted chunks, and reads the keys again.
 const ROUND_INTERVALS: u32 = 120;
 /// The time for which a backlog is still copied after a signal. Kubernetes waits for 30 s.
