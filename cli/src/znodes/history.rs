@@ -7,8 +7,9 @@ mod deletions;
 use anyhow::Result;
 use clap::Args;
 use indicatif::ProgressBar;
+use jiff::Timestamp;
 use zke_backups::log::Period;
-use zke_backups::replay::{Past, Plan, Step, UPLOAD_TIME};
+use zke_backups::replay::{Past, Plan, Step, WAIT_MAX};
 use zke_backups::{Error, ErrorKind, Moment};
 use zke_wire::Zxid;
 
@@ -16,6 +17,7 @@ use self::change::{Change, HEAD, Recorder};
 use self::deletions::Deletions;
 use super::path;
 use crate::common_args::{moment, since};
+use crate::exit::Exit;
 use crate::output::{self, BOLD, Format, counted, paint};
 use crate::reach::ConnectOptions;
 use crate::reach::bucket::BucketOptions;
@@ -60,11 +62,19 @@ struct Printer<'a> {
 
 impl History {
     pub async fn run(self, place: &ConnectOptions, format: Format) -> Result<()> {
+        let is_reversed = match (self.since, self.until) {
+            (Some(Moment::Time(since)), Moment::Time(until)) => since > until,
+            (Some(Moment::Zxid(since)), Moment::Zxid(until)) => since > until,
+            _ => false,
+        };
+        if is_reversed {
+            return Err(Exit::Usage.because("--since is later than --until: swap them"));
+        }
         let log = ArchivedLog::find(place, self.backup.as_deref(), self.of.as_deref(), &self.bucket).await?;
         log.read(move |past, bar| {
             for moment in self.since.into_iter().chain([self.until]) {
                 // This only waits for the archiver. Unlike a tree, a history is useful if it is covered in part.
-                let _ = past.plan(moment, UPLOAD_TIME);
+                let _ = past.plan(moment, WAIT_MAX);
             }
             let deletions = Deletions::default();
             Printer { asked: &self, format, bar, done: Zxid(0), printed: 0, deletions }.print(past)
@@ -83,7 +93,8 @@ impl History {
 
 impl Printer<'_> {
     fn print(mut self, past: &Past<'_>) -> Result<()> {
-        let plans = past.timeline()?.spans(self.asked.since, self.asked.until)?;
+        let timeline = past.timeline()?;
+        let plans = timeline.spans(self.asked.since, self.asked.until)?;
         let (mut previous, mut from_ms, mut until_ms) = (None::<&Period>, i64::MAX, i64::MIN);
         for (plan, period) in plans.iter().filter_map(|plan| Some((plan, plan.period.as_ref()?))) {
             let [end, start] = [until_ms, period.from_ms].map(Moment::Time);
@@ -114,10 +125,20 @@ impl Printer<'_> {
             _ => Moment::Time(from_ms),
         };
         let is_end = plans.last().is_some_and(|plan| plan.until == Moment::Latest);
-        let end = if is_end {
-            ". Later ones are not in the archive, which runs about half a minute behind"
-        } else {
-            ""
+        let end = match previous.filter(|_| is_end).map(|period| timeline.end_after_gap_ms(period)) {
+            None => String::new(),
+            Some(Some(end_ms)) => {
+                format!(
+                    ". Later ones are unknown: the archived log has a gap, and goes on until {}",
+                    Moment::Time(end_ms)
+                )
+            }
+            Some(None) => {
+                let age = output::age((Timestamp::now().as_millisecond() - until_ms).max(0).unsigned_abs());
+                format!(
+                    ". The archive ends there, {age} ago; a running archiver stores a write within half a minute"
+                )
+            }
         };
         output::note(&format!(
             "{} from {from} until {}{end}",

@@ -42,6 +42,7 @@ fn undo(shell: &Shell) -> Result<()> {
         shell.expect(&format!("zke get /app/a/late --backup $TO --at {}", created[at]), &[expected])?;
     }
     shell.expect(&format!("{history} --since {0} --until {0}", created["zxid"]), &["1 change"])?;
+    shell.expect(&format!("{history} --since 1s --until '1h ago'"), &["swap them", "[exit 2]"])?;
     shell.expect("zke ls --backup $TO --at '1h ago'", &["These periods", "[exit 3]"])?;
     shell.expect("zke ls --backup $TO --at 2027-01-31T14:05:00", &["no zone", "[exit 2]"])?;
     shell

@@ -16,7 +16,7 @@ use crate::restore::{ensemble_id, expect, object, restore, text, zke};
 
 const ARCHIVER_MIB: u32 = 128;
 /// The zxid of the first deletion in the page's example.
-const EXAMPLE_ZXID: &str = "0x100000042";
+const EXAMPLE_ZXID: &str = "0x10000000b";
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]

@@ -27,10 +27,8 @@ use crate::location::{Location, is_archive, is_ensemble_folder};
 use crate::log::{Chain, LogStore};
 use crate::moment::Moment;
 
-/// The longest useful wait for a moment: the archiver of an idle ensemble stores a seal every five minutes.
-pub const WAIT_MAX: Duration = Duration::from_secs(330);
-/// The time in which a running archiver stores a write, with a margin.
-pub const UPLOAD_TIME: Duration = Duration::from_secs(45);
+/// The longest useful wait for a moment: two seals of an idle ensemble, and their upload.
+pub const WAIT_MAX: Duration = Duration::from_secs(150);
 const POLL: Duration = Duration::from_secs(2);
 /// The number of backups from which a replay is tried. Each attempt takes longer than the one before.
 const BASES_MAX: usize = 3;

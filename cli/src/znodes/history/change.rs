@@ -18,7 +18,7 @@ use crate::output::{BAD, PLAIN, cell, paint};
 use crate::znodes::below;
 use crate::znodes::document::{Node, acl_text};
 
-pub const HEAD: &str = "TIME                      ZXID             OPERATION              SESSION             USER                  PATH";
+pub const HEAD: &str = "TIME                      ZXID             OPERATION              SESSION             USER                            PATH";
 
 /// One change of one znode.
 pub struct Change {
@@ -194,7 +194,7 @@ impl Change {
         let [session, users] =
             [self.session.map(|it| it.to_string()), users].map(|it| it.unwrap_or("-".to_owned()));
         let (time, zxid) = (Moment::Time(self.time_ms), self.zxid.to_string());
-        let line = format!("{time}  {zxid:15}  {operation:21}  {session:18}  {users:20}  {}", self.path);
+        let line = format!("{time}  {zxid:15}  {operation:21}  {session:18}  {users:30}  {}", self.path);
         let data = self.data.as_ref().map(|data| match str::from_utf8(data) {
             Ok(text) => format!("  data: {text}"),
             Err(_) => format!("  data: {}", data.escape_ascii()),
@@ -299,6 +299,20 @@ mod tests {
             state.apply(&proposal, &mut |state, applied| recorder.after(state, &applied));
         }
         recorder.take().split_off(1)
+    }
+
+    #[test]
+    fn the_advice_names_a_deleted_subtree_and_not_the_items_of_a_queue() {
+        let paths = ["/a/1", "/a/2", "/a/3", "/a/4", "/a/5", "/a/c/d/e", "/a/c/f", "/a/c/d", "/a/c"];
+        let creates = paths.iter().rev().map(|path| create(path, 0));
+        let deletes = paths.iter().map(|&path| WriteOp::Delete { path: path.into(), version: -1 });
+        let changes = record(Vec::new(), creates.chain(deletes).map(write).collect());
+        let mut deletions = super::super::Deletions::default();
+        changes.iter().for_each(|change| deletions.add(change, true));
+        let (advice, first) = (deletions.advice().unwrap(), changes[changes.len() - 4].zxid);
+        for part in ["is /a/c:", "4 znodes", &format!("'before {first}'")] {
+            assert!(advice.contains(part), "{advice}");
+        }
     }
 
     #[test]

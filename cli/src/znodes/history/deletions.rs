@@ -1,5 +1,5 @@
-//! Finds the beginning of the largest deletion. Clients delete a subtree with many requests, its root last, so the moment
-//! before the deletion of the root has lost all other znodes. This module is pure.
+//! Finds the beginning of the largest deletion of a subtree. Clients delete one with many requests, its root last, so the
+//! moment before the deletion of the root has lost all other znodes. This module is pure.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use zke_backups::Moment;
 use zke_wire::{SessionId, Zxid};
 
 use super::change::{Cause, Change, Operation};
-use crate::output::counted;
+use crate::output::{counted, printable};
 
 /// The pause that ends a series. Older series are forgotten, which bounds the memory.
 const PAUSE_MS: i64 = 60_000;
@@ -16,20 +16,36 @@ const PAUSE_MS: i64 = 60_000;
 pub struct Deletions {
     running: BTreeMap<SessionId, Series>,
     swept_ms: i64,
-    largest: Option<(SessionId, Series)>,
+    /// The largest deleted subtree, with its root.
+    largest: Option<(SessionId, String, Deleted)>,
 }
 
 /// Deletions of one session, without another change of that session in between.
-#[derive(Clone, Copy)]
+#[derive(Default)]
 struct Series {
-    first: Zxid,
-    first_ms: i64,
     last_ms: i64,
+    /// The deletions below each znode that the series has not deleted.
+    below: BTreeMap<String, Deleted>,
+}
+
+#[derive(Clone, Copy)]
+struct Deleted {
+    /// The zxid and the time of the first deletion.
+    first: (Zxid, i64),
     znodes: u64,
 }
 
+impl Deleted {
+    fn with(self, other: Option<Deleted>) -> Deleted {
+        other.map_or(self, |other| Deleted {
+            first: self.first.min(other.first),
+            znodes: self.znodes + other.znodes,
+        })
+    }
+}
+
 impl Deletions {
-    /// A series is reported only if one of its deletions is shown.
+    /// A subtree is reported only if the deletion of its root is shown.
     pub fn add(&mut self, change: &Change, is_shown: bool) {
         let Some(session) = change.session.filter(|_| change.cause != Some(Cause::SessionEnded)) else {
             return;
@@ -44,21 +60,23 @@ impl Deletions {
         if change.operation != Operation::Delete {
             return;
         }
-        let earlier =
-            earlier.unwrap_or(Series { first: change.zxid, first_ms: now_ms, last_ms: now_ms, znodes: 0 });
-        let series = Series { last_ms: now_ms, znodes: earlier.znodes + 1, ..earlier };
-        self.running.insert(session, series);
-        if is_shown && self.largest.is_none_or(|(_, largest)| largest.znodes <= series.znodes) {
-            self.largest = Some((session, series));
+        let mut below = earlier.unwrap_or_default().below;
+        let subtree = Deleted { first: (change.zxid, now_ms), znodes: 1 }.with(below.remove(&change.path));
+        let (parent, _) = change.path.rsplit_once('/').unwrap_or_default();
+        below.insert(parent.to_owned(), subtree.with(below.get(parent).copied()));
+        self.running.insert(session, Series { last_ms: now_ms, below });
+        if is_shown && self.largest.as_ref().is_none_or(|(.., largest)| largest.znodes <= subtree.znodes) {
+            self.largest = Some((session, change.path.clone(), subtree));
         }
     }
 
     pub fn advice(&self) -> Option<String> {
-        let (session, Series { first, first_ms, znodes, .. }) = self.largest?;
+        let (session, root, Deleted { first: (zxid, time_ms), znodes }) = self.largest.as_ref()?;
         Some(format!(
-            "The largest deletion began at {}: session {session} deleted {}.\n\
-             To undo it, use zke restore with --path and --until 'before {first}'",
-            Moment::Time(first_ms),
+            "The largest deleted subtree is {}: from {}, session {session} deleted {}.\n\
+             To put it back, use zke restore with this --path and --until 'before {zxid}'",
+            printable(root, ""),
+            Moment::Time(*time_ms),
             counted(znodes, "znode")
         ))
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use zke_wire::Zxid;
 
-use super::{UPLOAD_TIME, WAIT_MAX};
+use super::WAIT_MAX;
 use crate::catalog::Listed;
 use crate::error::{Error, ErrorKind};
 use crate::latest::latest;
@@ -17,7 +17,8 @@ use crate::moment::Moment;
 
 /// The number of periods in a message, which must fit into the report of a Job.
 const NAMED_MAX: usize = 8;
-const UPLOAD_MS: i64 = UPLOAD_TIME.as_millis() as i64;
+/// The time in which a running archiver stores a write, with a margin.
+const UPLOAD_MS: i64 = 45_000;
 
 /// The periods and the backups of one ensemble.
 pub struct Timeline {
@@ -126,6 +127,22 @@ impl Timeline {
         let plan =
             |period| Plan::new(period, before, if covers(period, until) { until } else { Moment::Latest });
         Ok(periods.into_iter().map(plan).collect())
+    }
+
+    /// Returns the end of the archived log of the period's ensemble id, if it goes on after the period and a gap.
+    pub fn end_after_gap_ms(&self, period: &Period) -> Option<i64> {
+        let id = period.ensemble_id.to_string();
+        // The chain of a second archiver has begun earlier.
+        let follows = |extent: &&Extent| {
+            extent.ensemble_id == id
+                && (extent.chain == period.chain || extent.chain.began_ms > period.until_ms)
+        };
+        self.extents
+            .iter()
+            .filter(follows)
+            .map(|extent| extent.until_ms)
+            .max()
+            .filter(|end_ms| *end_ms > period.until_ms)
     }
 
     /// Returns the replays that verify the named backup: from the previous backup to it, and from it to the end. The

@@ -60,7 +60,7 @@ impl Subtree {
                 }
                 Pass::NoSuchPath => {
                     let message = format!(
-                        "{file} has no node {}: check the path, or use an older backup",
+                        "{file} has no node {}: check the path, or use an earlier backup or moment",
                         request.path
                     );
                     return Err(Failure::new(Reason::PathNotFound, message));

@@ -99,6 +99,7 @@ fn a_zxid_of_two_histories_needs_the_name_of_a_backup() {
 fn latest_loses_neither_a_newer_backup_nor_the_log_after_a_gap() {
     let mut gap = timeline(&[(1, &[(10, 1), (20, 2)]), (1, &[(30, 3)])]);
     assert_eq!(base(&gap, Moment::Latest), Err(ErrorKind::NotCovered));
+    assert_eq!(gap.end_after_gap_ms(&gap.periods[0]), Some(30 * MINUTE));
     gap.listing.extend([backup(1, 40), Listed { purpose: Purpose::Replay, ..backup(1, 50) }]);
     assert_eq!(base(&gap, Moment::Latest), Ok(40));
     assert!(gap.plan(Moment::Latest).unwrap().warning().is_some());
@@ -113,6 +114,8 @@ fn a_verification_reads_the_log_on_both_sides_and_finds_a_missing_file() {
     let mut timeline = timeline(&[(1, &[(10, 1), (20, 2), (30, 3), (40, 4)])]);
     timeline.named = Some(backup(1, 30).path);
     assert_eq!(ways(timeline.around_named()), [(20, Moment::Zxid(Zxid(3))), (30, Moment::Latest)]);
+    assert_eq!(timeline.end_after_gap_ms(&timeline.periods[0]), None);
     timeline.extents[0].until_ms += 1;
+    assert!(timeline.end_after_gap_ms(&timeline.periods[0]).is_some());
     assert!(timeline.around_named().is_err());
 }
