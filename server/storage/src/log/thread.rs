@@ -238,7 +238,9 @@ fn write<D: Disk>(
             wait_for_space(writer, &batch.records[written..], view, queue).inspect_err(|_| writer.stop())?;
             count = 1;
         }
+        let begun = Instant::now();
         writer.write(&batch.records[written..written + count], view)?;
+        writer.add_flush_time(begun.elapsed());
         written += count;
     }
     Ok(())

@@ -155,6 +155,11 @@ impl<D: Disk> Writer<D> {
         Ok(())
     }
 
+    /// Records how long a call of [`Writer::write`] took.
+    pub fn add_flush_time(&mut self, time: Duration) {
+        self.load.add_flush_time(time);
+    }
+
     /// Detects a burst, and returns to written zeros after it. Returns true if it must be called again after a
     /// [period](super::zeros::PERIOD), even without a write.
     ///

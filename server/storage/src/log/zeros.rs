@@ -12,6 +12,10 @@ pub(super) const PERIOD: Duration = Duration::from_millis(250);
 const CALM: Duration = Duration::from_secs(1);
 /// The smallest average flush of a burst. A cloud volume with 125 MB/s needs 2 ms for it, as long as its latency.
 const BURST_FLUSH_BYTES: u64 = 256 << 10;
+/// A disk that can flush within this time is local, so its journal adds little latency.
+const LOCAL_FLUSH: Duration = Duration::from_micros(500);
+/// The smallest average flush of a burst on a local disk: the size of a commit of the journal.
+const LOCAL_BURST_FLUSH_BYTES: u64 = 16 << 10;
 /// The lowest rate of a burst. Below it, even a small volume has throughput left for the zeros.
 const BURST_BYTES_PER_S: u64 = 16 << 20;
 
@@ -31,6 +35,8 @@ pub(super) struct Load {
     since: Duration,
     bytes: u64,
     flushes: u64,
+    /// Whether a flush of this period or burst was faster than [`LOCAL_FLUSH`].
+    is_local: bool,
     /// The last time at which the current burst was seen.
     burst: Option<Duration>,
 }
@@ -41,16 +47,21 @@ impl Load {
         self.flushes += 1;
     }
 
+    pub fn add_flush_time(&mut self, time: Duration) {
+        self.is_local |= time < LOCAL_FLUSH;
+    }
+
     /// Ends the period and returns true, unless it is shorter than [`PERIOD`].
     pub fn end_period(&mut self, now: Duration) -> bool {
         let period = now.saturating_sub(self.since);
         if period < PERIOD {
             return false;
         }
-        let is_burst = self.bytes >= self.flushes * BURST_FLUSH_BYTES
+        let flush_bytes = if self.is_local { LOCAL_BURST_FLUSH_BYTES } else { BURST_FLUSH_BYTES };
+        let is_burst = self.bytes >= self.flushes * flush_bytes
             && self.bytes as f64 >= BURST_BYTES_PER_S as f64 * period.as_secs_f64();
         let burst = if is_burst { Some(now) } else { self.burst.filter(|seen| now < *seen + CALM) };
-        *self = Load { since: now, bytes: 0, flushes: 0, burst };
+        *self = Load { since: now, bytes: 0, flushes: 0, is_local: self.is_local && burst.is_some(), burst };
         true
     }
 
@@ -75,6 +86,16 @@ mod tests {
     fn only_large_flushes_at_a_high_rate_are_a_burst() {
         let zeros = |(flushes, bytes)| after_period(&mut Load::default(), flushes, bytes);
         assert_eq!([(100, 100_000), (1, 1 << 20), (20, 1 << 20)].map(zeros), [Written, Written, Marked]);
+    }
+
+    #[test]
+    fn smaller_flushes_are_a_burst_only_on_a_local_disk() {
+        let zeros = |flush_us| {
+            let mut load = Load::default();
+            load.add_flush_time(Duration::from_micros(flush_us));
+            after_period(&mut load, 100, 100_000)
+        };
+        assert_eq!([200, 1_000].map(zeros), [Marked, Written]);
     }
 
     #[test]
