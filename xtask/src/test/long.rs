@@ -45,6 +45,7 @@ pub const STAGES: [Long; 34] = [
     // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.
     long(Upgrade, 12, CLUSTER, "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot server/tree/src/state
         server/tree/src/digest server/tree/src/tree server/tree/src/acl server/storage/src/ server/backups/src/archive
+        server/backups/src/log/pending server/backups/src/replay/cursor
         server/backups/src/encryption server/backups/src/manifest server/consensus/proto/ server/consensus/src/types
         server/consensus/src/transport server/consensus/src/handle/survey server/consensus/src/membership/probe
         server/consensus/src/membership/founding/frame server/consensus/src/snapshots/transfer_frame
