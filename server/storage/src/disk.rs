@@ -104,7 +104,7 @@ pub trait DiskFile: Send + Sync + 'static {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Whether [`DiskFile::allocate`] or [`DiskFile::clear`] has left blocks that were neither written nor read since.
+    /// Whether [`DiskFile::allocate`] or [`DiskFile::clear`] has left unwritten blocks at the end of the file.
     /// False if that is unknown.
     fn has_marked_blocks(&self) -> bool {
         false

@@ -183,7 +183,12 @@ impl DiskFile for RealFile {
     #[cfg(target_os = "linux")]
     fn has_marked_blocks(&self) -> bool {
         use std::os::unix::fs::MetadataExt as _;
+        /// The end of the file that is removed from the page cache: two of its largest pages.
+        const UNCACHED_BYTES: u64 = 4 << 20;
         let Ok(file) = self.file.metadata() else { return false };
+        // A marked block that is cached does not show as a hole.
+        let end = file.len().saturating_sub(UNCACHED_BYTES);
+        let _ = rustix::fs::fadvise(&self.file, end, None, rustix::fs::Advice::DontNeed);
         // A file system that compresses turns written zeros into holes too, but those use no space.
         file.blocks() * 512 >= file.len()
             && rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Hole(0)).is_ok_and(|hole| hole < file.len())

@@ -57,7 +57,7 @@ pub(super) fn recover<D: Disk>(
     disk: &D,
     options: &LogOptions,
 ) -> Result<Option<RecoveredLog<D::File>>, StorageError> {
-    // This comes first, because blocks that were read no longer show as holes.
+    // This comes first, so that the reads below bring the whole segment into the page cache again.
     let zeros = newest_zeros(disk).unwrap_or(Zeros::Written);
     let Some(ReadBack { index, segments, next_seq, tail, leftovers }) = read_back(disk, options.member)?
     else {

@@ -427,6 +427,8 @@ fn a_segment_that_an_earlier_process_left_without_written_zeros_ends_early() {
     if !file.has_marked_blocks() {
         return println!("skipped: this file system does not show marked blocks");
     }
+    // An earlier start or a copy has left the segment in the page cache.
+    std::fs::read(folder.path().join(&first)).unwrap();
     let log = LogThread::spawn(Log::open(disk.clone(), options).unwrap().0).unwrap();
     let has_ended = (0..TIMEOUT.as_millis() as u64).any(|index| {
         log.append_here(vec![entry(index)], Box::new(Result::unwrap));
