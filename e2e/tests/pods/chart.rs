@@ -183,7 +183,7 @@ fn applications_of_bitnamis_chart_connect_unchanged() -> Result<()> {
     let said = format!("{:?}", rename("import.servers=1"));
     ensure!(said.contains("kafka-zookeeper would be replaced"), "{said}");
     let said = format!("{:?}", rename("restore.latest.ifNone=StartEmpty"));
-    ensure!(said.contains("would be replaced by an empty one"), "{said}");
+    ensure!(said.contains("data that the new ensemble would not have"), "{said}");
     let said = format!("{:?}", rename("restore.backupRef.name=mistyped"));
     ensure!(said.contains("the ZkBackup mistyped does not exist"), "{said}");
     let restore = "restore.persistentVolumeClaim.claimName=vault,ensemble.spec.bootstrap.restore.persistentVolumeClaim.path=a";
