@@ -129,7 +129,7 @@ impl Printer<'_> {
             None => String::new(),
             Some(Some(end_ms)) => {
                 format!(
-                    ". Later ones are unknown: the archived log has a gap, and goes on until {}",
+                    ". Later ones are unknown: the archived log has a gap, and continues until {}",
                     Moment::Time(end_ms)
                 )
             }

@@ -129,7 +129,7 @@ impl Timeline {
         Ok(periods.into_iter().map(plan).collect())
     }
 
-    /// Returns the end of the archived log of the period's ensemble id, if it goes on after the period and a gap.
+    /// Returns the end of the archived log of the period's ensemble id, if it resumes after the period and a gap.
     pub fn end_after_gap_ms(&self, period: &Period) -> Option<i64> {
         let id = period.ensemble_id.to_string();
         // The chain of a second archiver has begun earlier.
@@ -216,7 +216,7 @@ impl Timeline {
         };
         if let Some(later) = self.extents.iter().find(has_later_writes) {
             return Err(self.refusal(&format!(
-                "the latest moment of {} cannot be restored: its log goes on until {}, but has a gap after {}, and no \
+                "the latest moment of {} cannot be restored: its log continues until {}, but has a gap after {}, and no \
                  backup after the gap. Name an earlier moment, or restore the backup {} without the log",
                 self.of,
                 Moment::Time(later.until_ms),
