@@ -14,13 +14,16 @@ use crate::empty_cluster::{EmptyCluster, PACK};
 fn each_way_to_install_gives_a_ready_ensemble() -> Result<()> {
     let page = fs::read_to_string(Checkout::find()?.path("docs/getting-started/install.md"))?;
     let text = section(&page, "## On your own Kubernetes cluster").context("the section is missing")?;
-    let ways: Vec<_> = text.split("\n### ").map(|way| commands(way).join("\n")).collect();
-    let [by_steps, at_once, without_helm, ..] = &ways[..] else { bail!("a way is missing") };
-    let from_release = format!(
-        "{PACK}\n(cd \"$RELEASE\"\n{without_helm})\nkubectl apply --filename examples/quickstart.yaml"
-    );
-    [by_steps, at_once, &from_release]
-        .into_iter()
+    let ways: Vec<_> = text.split("\n### ").map(commands).collect();
+    let [by_steps, at_once, release, without_helm, ..] = &ways[..] else { bail!("a way is missing") };
+    let [push, with_helm] = &release[..] else { bail!("the release has other steps") };
+    let from_release = |install: &str| {
+        format!(
+            "{PACK}\n(cd \"$RELEASE\"\n{push}\n{install})\nkubectl apply --filename examples/quickstart.yaml"
+        )
+    };
+    [by_steps.join("\n"), at_once.join("\n"), from_release(with_helm), from_release(&without_helm.join("\n"))]
+        .iter()
         .try_for_each(|way| crate::empty_cluster::with(|empty| install(empty, way)))
 }
 

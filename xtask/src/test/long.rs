@@ -35,7 +35,7 @@ pub const STAGES: [Long; 34] = [
     long(Arm64, 9, SERVER, "testing/kit/src/cross server/zkd/tests/members/arm64"),
     long(LifeCycle, 2, "e2e/src/ e2e/kubernetes/", "e2e/src/cluster e2e/src/inside e2e/src/supervisor xtask/src/local
         xtask/tests/life_cycle"),
-    long(Install, 5, CLUSTER, "charts/zke-operator/ xtask/src/up/existing xtask/tests/install xtask/tests/registry
+    long(Install, 6, CLUSTER, "charts/zke-operator/ xtask/src/up/existing xtask/tests/install xtask/tests/registry
         xtask/tests/empty_cluster docs/getting-started/install"),
     long(GitOps, 33, CLUSTER, "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/
         e2e/kubernetes/git-server/ docs/tasks/gitops e2e/tests/restore/flux"),
