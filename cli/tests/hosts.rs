@@ -219,9 +219,13 @@ fn restore(hosts: &[Host]) -> Result<()> {
     let typed = |name| -> Result<String> {
         let page = page(name)?;
         let found = blocks(section(&page, "## Without the operator").context("find the section")?, "bash");
-        Ok(format!("{file}\n{}", found.first().context("find the command")?))
+        ensure!(!found.is_empty(), "{name} has no command");
+        Ok(format!("{file}\n{}", found.join("\n")))
     };
     hosts.iter().try_for_each(empty)?;
+    // A terminal continues after a failed command. That must not start an empty server.
+    let mistyped = typed("restore")?.replace(file, "set +e; FILE=missing.zks");
+    hosts[0].expect(&format!("{mistyped}\n! systemctl is-active zkd"), "inactive")?;
     hosts[0].run(&typed("restore")?)?;
     on_each(&hosts[1..], "sudo systemctl start zkd")?;
     expect_data(hosts, "backed-up")?;
@@ -235,7 +239,7 @@ fn archive_log(host: &Host) -> Result<()> {
     const PUBLIC_KEY: &str = "age1yu3h2v066p027pny5hxjxk8fg2k0v20d3etl5xr0qtq2e0zducds9l5u6z";
     let [enable, periods] = steps("systemd", "## Archive the log")?;
     host.run(&format!("PUBLIC_KEY={PUBLIC_KEY}\n{enable}"))?;
-    host.eventually(&periods, "untilZxid")?;
+    host.eventually(&periods, "RESTORABLE FROM")?;
     host.run("sudo systemctl disable --now zkd-archive-log")?;
     host.eventually("sudo journalctl -u zkd-archive-log", "the log is archived up to")
 }
