@@ -136,7 +136,10 @@ impl Story<'_> {
             )
             .map(Some)
         })?;
-        self.check(kept, &before)?;
+        // The schedule's backup after the restore can succeed meanwhile, so the list may grow.
+        let after = self.site.run(kept)?;
+        let lost: Vec<_> = before.lines().filter(|name| after.lines().all(|other| other != *name)).collect();
+        ensure!(lost.is_empty(), "pruning has deleted {lost:?}");
         self.sync("return", REVERT)?;
         self.check("z get /state", "latest")
     }
