@@ -115,6 +115,9 @@ pub(crate) fn later_components() -> Vec<Component> {
             kubeconfig("kube-scheduler"),
             "--bind-address=127.0.0.1".to_owned(),
             "--leader-elect=false".to_owned(),
+            // On a busy machine, the scheduler can miss that a pod's claim was bound. By default, it tries that pod
+            // again after five minutes. With this flag, it does so at its next check, which runs every 30 s.
+            "--pod-max-in-unschedulable-pods-duration=1s".to_owned(),
         ],
     );
     let dns = Component {
