@@ -81,9 +81,11 @@ fn build_node(node: NodeNumber) -> Result<()> {
     ip(&format!("-n {name} route add {SERVICES} via {CONTROL_PLANE}"))
 }
 
-/// Enables packet forwarding in a namespace.
+/// Enables packet forwarding in a namespace, without ICMP redirects. They would use up the rate limit for ICMP, so a
+/// connection to a Service without endpoints would time out instead of being refused.
 fn forward(node: Option<NodeNumber>) -> Result<()> {
-    let write = ["sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"];
+    let script = "cd /proc/sys/net/ipv4 && echo 1 > ip_forward && echo 0 | tee conf/*/send_redirects";
+    let write = ["sh", "-c", script];
     match node {
         None => Program::new(write[0]).args(&write[1..]).run(),
         Some(node) => enter(node).args(write).run(),

@@ -3,11 +3,15 @@
 //! `cargo xtask test` runs them. By hand, after `cargo xtask up`: `cargo test -p zke-e2e --
 //! --ignored`.
 
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::clients::PYTHON;
+use zke_e2e::ensemble::client_address;
+use zke_e2e::network::NODES;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::wait::wait_for;
 
@@ -51,6 +55,17 @@ fn wait_until_ready(scenario: &Scenario) -> Result<()> {
     scenario.run("rollout status statefulset/web --timeout=120s").map(drop)
 }
 
+/// Waits until every node forwards the Service to all three pods. kube-proxy learns of a pod only after it is ready.
+fn wait_for_kube_proxy(scenario: &Scenario) -> Result<()> {
+    let endpoint = format!("{}/web -> ", scenario.namespace);
+    NODES.into_iter().try_for_each(|node| {
+        wait_for(&format!("the rules of kube-proxy on {}", node.name()), LIMIT, || {
+            let rules = scenario.cluster.enter(node)?.args(["iptables-save", "-t", "nat"]).output()?;
+            Ok((rules.matches(&endpoint).count() == 3).then_some(()))
+        })
+    })
+}
+
 fn python(scenario: &Scenario, pod: &str, program: &str) -> Result<String> {
     let words = ["--namespace", &scenario.namespace, "exec", pod, "--", PYTHON, "-c", program];
     scenario.kubectl.call(words).output()
@@ -72,6 +87,7 @@ fn services_and_names_work_from_everywhere() -> Result<()> {
     wait_until_ready(&scenario)?;
     let service = scenario.json("get service web")?;
     let address = service["spec"]["clusterIP"].as_str().context("no address")?;
+    wait_for_kube_proxy(&scenario)?;
     let here = scenario.python.command(&["-c", FETCH, &format!("http://{address}/")]).output()?;
     assert_eq!(here.trim(), "200", "from this machine to the Service");
     for pod in ["web-0", "web-1", "web-2"] {
@@ -89,6 +105,20 @@ fn services_and_names_work_from_everywhere() -> Result<()> {
         let named = scenario.python_pod("fetch", &["-c", FETCH, &name], Some(&node))?;
         assert_eq!(named.trim(), "200", "from {node} to {name}");
     }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_service_without_endpoints_refuses_connections() -> Result<()> {
+    let scenario = Scenario::open("no-endpoints")?;
+    scenario.run("create service clusterip empty --tcp=2181")?;
+    let address = client_address(&scenario.get("services/empty")?)?.parse()?;
+    let kind = wait_for("a rule of kube-proxy", LIMIT, || {
+        let outcome = TcpStream::connect_timeout(&address, Duration::from_secs(5));
+        Ok(outcome.err().map(|error| error.kind()).filter(|kind| *kind != ErrorKind::NetworkUnreachable))
+    })?;
+    ensure!(kind == ErrorKind::ConnectionRefused, "{kind}");
     Ok(())
 }
 
