@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use zke_check::{Figures, History, Options, Verdict};
@@ -70,7 +70,7 @@ impl<'a> Ensemble<'a> {
     /// Waits until a condition is true. Returns its reason and message.
     pub fn wait_for_condition(&self, type_: &str) -> Result<(String, String)> {
         let found = wait_for(&format!("{type_} of zke/{}", self.name), READY_LIMIT, || self.holds(type_));
-        found.map_err(|error| error.context(self.explain()))
+        found.map_err(|error| self.explain(&error))
     }
 
     /// Waits until a condition is true for this reason. Returns its message.
@@ -78,14 +78,14 @@ impl<'a> Ensemble<'a> {
         let found = wait_for(&format!("{type_}: {reason} of zke/{}", self.name), READY_LIMIT, || {
             Ok(self.holds(type_)?.filter(|(found, _)| found == reason).map(|(_, message)| message))
         });
-        found.map_err(|error| error.context(self.explain()))
+        found.map_err(|error| self.explain(&error))
     }
 
     /// Waits until `is_wanted` accepts the status, and returns the status.
     pub fn wait_for_status(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let found =
             wait_for(what, READY_LIMIT, || Ok(Some(self.object()?["status"].take()).filter(&is_wanted)));
-        found.map_err(|error| error.context(self.explain()))
+        found.map_err(|error| self.explain(&error))
     }
 
     /// The reason and the message of a condition, if it is true.
@@ -107,15 +107,16 @@ impl<'a> Ensemble<'a> {
             let admitted = expect_admitted(&ensemble);
             Ok((current && (is_ready || admitted.is_err())).then_some(admitted))
         });
-        ready.flatten().map_err(|error| error.context(self.explain()))
+        ready.flatten().map_err(|error| self.explain(&error))
     }
 
-    fn explain(&self) -> String {
+    /// Adds the state of the namespace. The cause and the pods come first, because a summary shows only the first lines.
+    fn explain(&self, error: &Error) -> Error {
         let look = |line: &str| self.scenario.run(line).unwrap_or_else(|error| format!("{error:#}"));
         let pods = look("get pods --output wide");
         let status = self.object().map(|ensemble| format!("{:#}", ensemble["status"])).unwrap_or_default();
         let events = look("get events --sort-by=.lastTimestamp");
-        format!("status {status}\n{pods}\n{events}")
+        anyhow!("{error:#}\n{pods}\n{events}\nstatus {status}")
     }
 
     /// The pod of the leader.
@@ -135,7 +136,7 @@ impl<'a> Ensemble<'a> {
     pub fn wait_for_pods(&self, wanted: usize) -> Result<()> {
         let settled = || Ok((self.pods()?.len() == wanted).then_some(()));
         let waited = wait_for(&format!("{wanted} pods of zke/{}", self.name), READY_LIMIT, settled);
-        waited.map_err(|error| error.context(self.explain()))
+        waited.map_err(|error| self.explain(&error))
     }
 
     /// A pod that is not the leader.
@@ -243,7 +244,7 @@ impl Writer<'_> {
             }
             Ok((self.acknowledged() >= wanted).then_some(()))
         });
-        waited.map_err(|error| error.context(self.ensemble.explain()))
+        waited.map_err(|error| self.ensemble.explain(&error))
     }
 
     /// Stops the writer. Checks that it kept its session and that no acknowledged write is missing.
