@@ -119,11 +119,30 @@ impl Scenario {
         call.input(manifest.to_string()).output()
     }
 
+    /// Runs a test that changes the operator's Helm values, and restores them even if it returns an error. Setting a
+    /// value back to its default is not enough: the chart of an earlier release refuses names that it does not know.
+    pub fn restoring_operator(&self, test: impl FnOnce() -> Result<()>) -> Result<()> {
+        let file = self.file("operator-values.json");
+        fs::write(&file, self.operator_values()?).context("save the operator's values")?;
+        let outcome = test();
+        outcome.and(self.upgrade_release(&format!("--reset-values --values '{}'", file.display())))
+    }
+
+    /// The values that were set for the operator's release, as JSON.
+    pub fn operator_values(&self) -> Result<String> {
+        document::typed(self, "helm get values zke-operator --namespace zke-system --output json")
+    }
+
+    fn upgrade_release(&self, options: &str) -> Result<()> {
+        let upgrade = "helm upgrade zke-operator charts/zke-operator --namespace zke-system";
+        document::typed(self, &format!("{upgrade} {options} --wait --timeout 2m")).map(drop)
+    }
+
     /// Upgrades the operator's release, for all namespaces. Each value has the form `NAME=JSON`. Other values are kept.
+    /// Call it within [`Self::restoring_operator`].
     pub fn upgrade_operator(&self, values: &[&str]) -> Result<()> {
-        let upgrade = "helm upgrade zke-operator charts/zke-operator --namespace zke-system --reuse-values";
         let values: Vec<_> = values.iter().map(|value| format!("--set-json '{value}'")).collect();
-        document::typed(self, &format!("{upgrade} {} --wait --timeout 2m", values.join(" "))).map(drop)
+        self.upgrade_release(&format!("--reuse-values {}", values.join(" ")))
     }
 
     /// Like [`Self::upgrade_operator`], and limits the operator to this namespace. Its Role there needs the label.

@@ -20,8 +20,7 @@ fn the_quick_start_works_with_the_images_of_the_dockerfile() -> Result<()> {
         let archive = archive.context("read an image of `cargo xtask image --check-dockerfile`")?;
         NODES.into_iter().try_for_each(|node| scenario.cluster.load(node, archive.clone()))?;
     }
-    let outcome = quick_start(&scenario);
-    scenario.upgrade_operator(&[r#"image.repository="ghcr.io/zkensemble/zke-operator""#]).and(outcome)
+    scenario.restoring_operator(|| quick_start(&scenario))
 }
 
 fn quick_start(scenario: &Scenario) -> Result<()> {

@@ -23,9 +23,10 @@ fn follow(scenario: &Scenario, heading: &str) -> Result<()> {
 /// Runs a test with the controller, and with the object that Solr's operator writes.
 fn with_controller(namespace: &str, rules: Rules, test: fn(&Scenario, Value) -> Result<()>) -> Result<()> {
     let scenario = Scenario::under(namespace, rules)?;
-    follow(&scenario, "## New clusters")?;
-    let outcome = test(&scenario, serde_saphyr::from_str(include_str!("pravega/solr.yaml"))?);
-    outcome.and(scenario.upgrade_operator(&["pravega.enabled=false"]))
+    scenario.restoring_operator(|| {
+        follow(&scenario, "## New clusters")?;
+        test(&scenario, serde_saphyr::from_str(include_str!("pravega/solr.yaml"))?)
+    })
 }
 
 fn wait_until_ready(scenario: &Scenario, members: u32) -> Result<Value> {

@@ -136,18 +136,20 @@ fn an_upgrade_of_the_operators_chart_touches_no_member() -> Result<()> {
         Ok(uids(pods["items"].as_array().map_or(&[], Vec::as_slice)))
     };
     let (members, before) = (uids(&ensemble.pods()?), operator()?);
-    quickstart.upgrade_operator(&["log.level=\"debug\""])?;
-    let after = operator()?;
-    ensure!(after != before, "the operator was not renewed: {after:?}");
-    // A status for a new generation shows that the new operator has checked the ensemble.
-    ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 601}}))?;
-    ensemble.wait_until_ready()?;
-    quickstart.upgrade_operator(&["log.level=\"info\""])?;
+    let values = quickstart.operator_values()?;
+    quickstart.restoring_operator(|| {
+        quickstart.upgrade_operator(&["log.level=\"debug\""])?;
+        let after = operator()?;
+        ensure!(after != before, "the operator was not renewed: {after:?}");
+        // A status for a new generation shows that the new operator has checked the ensemble.
+        ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 601}}))?;
+        ensemble.wait_until_ready()
+    })?;
+    assert_eq!(quickstart.operator_values()?, values, "later tests would inherit these values");
     ensemble.patch(&json!({"spec": {"progressDeadlineSeconds": 600}}))?;
     ensemble.wait_until_ready()?;
     ensure!(uids(&ensemble.pods()?) == members, "members were renewed");
     ensure!(condition(&ensemble.object()?, "Stalled").is_none());
-    println!("operator {before:?} became {after:?}; members {members:?} stayed");
     Ok(())
 }
 
@@ -166,21 +168,25 @@ fn wait_for_operator(quickstart: &Scenario, deadline_s: u32) -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_second_replica_of_the_operator_takes_over_when_the_first_is_killed() -> Result<()> {
     let quickstart = Scenario::visit("default")?;
+    quickstart.restoring_operator(|| kill_one_of_two_operators(&quickstart))?;
+    Ensemble::existing(&quickstart, "quickstart").wait_until_ready()
+}
+
+fn kill_one_of_two_operators(quickstart: &Scenario) -> Result<()> {
     quickstart.upgrade_operator(&["replicas=2"])?;
     let holder = || -> Result<Value> {
         let lease = quickstart.kubectl.json("--namespace zke-system get lease zke-operator")?;
         Ok(lease["spec"]["holderIdentity"].clone())
     };
-    wait_for_operator(&quickstart, 601)?;
+    wait_for_operator(quickstart, 601)?;
     let first = holder()?;
     let pod = first.as_str().context("nobody holds the lease")?;
     quickstart.kubectl.run(&format!("--namespace zke-system delete pod {pod} --grace-period=0 --force"))?;
-    wait_for_operator(&quickstart, 600)?;
+    wait_for_operator(quickstart, 600)?;
     let second = holder()?;
     ensure!(first != second, "{first} still holds the lease");
     println!("{second} took over from {first}");
-    quickstart.upgrade_operator(&["replicas=1"])?;
-    Ensemble::existing(&quickstart, "quickstart").wait_until_ready()
+    Ok(())
 }
 
 /// The process of the local API server.

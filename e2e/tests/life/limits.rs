@@ -15,9 +15,9 @@ use crate::life::replace::expect_replacement;
 fn the_operator_respects_watch_namespaces_and_max_concurrent_updates() -> Result<()> {
     let (scenario, elsewhere) =
         (Scenario::under("watched", Rules::for_ensembles(&[3, 1, 1]))?, Scenario::open("not-watched")?);
-    scenario.limit_operator(&["maxConcurrentUpdates=1"])?;
     let ignored = Ensemble::existing(&elsewhere, NAME);
-    let limited = || {
+    scenario.restoring_operator(|| {
+        scenario.limit_operator(&["maxConcurrentUpdates=1"])?;
         elsewhere.apply(&manifest(NAME, 1))?;
         scenario.apply(&manifest("second", 1))?;
         scenario.apply(&manifest("third", 1))?;
@@ -27,10 +27,7 @@ fn the_operator_respects_watch_namespaces_and_max_concurrent_updates() -> Result
         let status = ignored.object()?["status"].take();
         ensure!(status == json!({"observedGeneration": -1}), "written outside watchNamespaces: {status:#}");
         Ok(())
-    };
-    let outcome = limited();
-    scenario.upgrade_operator(&["watchNamespaces=[]", "maxConcurrentUpdates=0"])?;
-    outcome?;
+    })?;
     // The ensemble that was ignored becomes Ready, because the operator has its rights for all namespaces again.
     ignored.wait_until_ready()
 }

@@ -20,12 +20,11 @@ fn a_tenant_tests_its_chart_and_deletes_its_namespace() -> Result<()> {
     let public = concat!("ghcr.io/zkensemble/zkd:", env!("CARGO_PKG_VERSION"));
     scenario.cluster.tag(public, &format!("{REPOSITORY}:{TAG}"))?;
     let repository = format!("serverRepository=\"{REPOSITORY}\"");
-    let outcome = scenario
-        .limit_operator(&[r#"imagePullSecrets=["login"]"#, &repository])
-        .and_then(|()| test_chart(&scenario))
-        .and_then(|()| delete_namespace(&scenario));
-    scenario.upgrade_operator(&["watchNamespaces=[]", "imagePullSecrets=[]", r#"serverRepository="""#])?;
-    outcome
+    scenario.restoring_operator(|| {
+        scenario.limit_operator(&[r#"imagePullSecrets=["login"]"#, &repository])?;
+        test_chart(&scenario)?;
+        delete_namespace(&scenario)
+    })
 }
 
 fn test_chart(scenario: &Scenario) -> Result<()> {
