@@ -18,7 +18,7 @@ use history::Build;
 pub use interface::Interface;
 
 /// All releases, the oldest first.
-pub const RELEASES: [Release; 3] = [
+pub const RELEASES: [Release; 4] = [
     Release {
         commit: "5ac648060a58c0468709cd78251b97beb2b7bcf6",
         version: "0.1.0",
@@ -34,6 +34,12 @@ pub const RELEASES: [Release; 3] = [
     Release {
         commit: "ebea89621513393893a55ef3593d2d4dffaf2031",
         version: "0.2.0",
+        apply_level: 8,
+        build: Build::QuickStart,
+    },
+    Release {
+        commit: "365a9ede36b3baa1600835238200f9b717c4bedd",
+        version: "0.3.0",
         apply_level: 8,
         build: Build::QuickStart,
     },
