@@ -18,6 +18,7 @@ use crate::options::Options;
 use crate::proposals::Proposals;
 use crate::raft::message_batching::SharedFollowers;
 use crate::raft::round_trip::RoundTrip;
+use crate::raft::server_metrics::ServerMetrics;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::sync_tracker::SILENCE;
 use crate::replica::Replica;
@@ -36,6 +37,7 @@ pub(crate) const QUORUM_SILENCE_MS_MAX: u64 = 1_000;
 
 pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) raft: Raft<TypeConfig<R>, StateMachine>,
+    server_metrics: ServerMetrics<R>,
     pub(crate) member: Arc<Member>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) proposals: Arc<Proposals>,
@@ -62,6 +64,7 @@ impl<R: AsyncRuntime> Core<R> {
         options: Options,
     ) -> Core<R> {
         Core {
+            server_metrics: ServerMetrics::of(raft.server_metrics()),
             raft,
             member,
             replica,
@@ -83,6 +86,11 @@ impl<R: AsyncRuntime> Core<R> {
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
+    }
+
+    /// Returns the server metrics for a task that waits for their changes.
+    pub(crate) fn watch_server(&self) -> ServerMetrics<R> {
+        self.server_metrics.subscribe()
     }
 
     pub(crate) fn membership(&self) -> RaftStoredMembership {

@@ -165,7 +165,7 @@ impl<R: AsyncRuntime> Core<R> {
     async fn run_election_timer(&self) {
         let (mut timer, mut backoff) = (Timer::default(), Backoff::default());
         let mut slept_ms = 0;
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.watch_server();
         while !self.is_stopping() && self.member.takes_part() {
             let step = async {
                 let seen = self.read_raft().await?;

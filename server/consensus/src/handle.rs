@@ -107,6 +107,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             snapshots: snapshots.clone(),
             space: space.clone(),
             log_room: log_room.clone(),
+            flushes: volume_watch.flushes.clone(),
             note: Default::default(),
         });
         let parts = Arc::new(Parts {
@@ -342,7 +343,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     async fn raft_stopped(&self) -> String {
         // The server metrics change only with the leader and the membership. The other metrics change with every write,
         // and waking a thread each time would slow writes down.
-        let mut changes = self.parts.core.raft.server_metrics();
+        let mut changes = self.parts.core.watch_server();
         while changes.changed().await.is_ok() {}
         match &self.parts.core.raft.metrics().borrow_watched().running_state {
             Err(fatal) => fatal.to_string(),

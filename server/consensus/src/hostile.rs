@@ -13,6 +13,7 @@ use crate::membership::probe::ProbeAnswer;
 use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::transport::link_frame::{FromLeader, ToLeader};
 use crate::transport::peer::Hello;
+use crate::types::RaftVote;
 use crate::types::codec::{self, Decoded};
 
 /// Decodes the bytes as each kind of message between members. A decoded message must have the same meaning after it is
@@ -33,7 +34,8 @@ pub fn frames(bytes: &[u8]) {
     check_round_trip(&bytes, codec::decode_membership, codec::encode_membership);
     check_round_trip(&bytes, codec::decode_append::<Tokio>, codec::encode_append);
     check_round_trip(&bytes, codec::decode_append_result::<Tokio>, codec::encode_append_result);
-    check_round_trip(&bytes, codec::decode_vote_request::<Tokio>, codec::encode_vote_request);
+    let vote_request = |bytes| codec::decode_vote_request::<Tokio>(bytes, RaftVote::new_committed(1, 1));
+    check_round_trip(&bytes, vote_request, codec::encode_vote_request);
     check_round_trip(&bytes, codec::decode_vote_response::<Tokio>, codec::encode_vote_response);
     check_round_trip(&bytes, codec::decode_transfer::<Tokio>, codec::encode_transfer);
     check_round_trip(&bytes, Header::decode, Header::encode);

@@ -91,7 +91,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     pub(crate) async fn run(&self) {
         let mut touches = Touches::default();
         let mut logged_refusal = None;
-        let mut metrics = self.core.raft.server_metrics();
+        let mut metrics = self.core.watch_server();
         while !self.core.is_stopping() && self.core.member.takes_part() {
             let Some((leader, address)) = self.leader_address() else {
                 if metrics.changed().await.is_err() {
@@ -156,7 +156,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             });
             return Ok(near);
         }
-        let mut metrics = self.core.raft.server_metrics();
+        let mut metrics = self.core.watch_server();
         let replaced = metrics.wait_until(move |metrics| metrics.current_leader != Some(leader.0));
         let opened = tokio::select! {
             biased;
@@ -171,7 +171,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         let FrameStream { outgoing, mut incoming } = stream;
         let mut in_flight =
             InFlight { next_barrier: 0, barriers: BTreeMap::new(), touches, leader_applied: 0 };
-        let mut metrics = self.core.raft.server_metrics();
+        let mut metrics = self.core.watch_server();
         // The leader may still have the report of an earlier link or process.
         if outgoing.send(self.space.report().encode()).await.is_err() {
             return in_flight;
@@ -259,7 +259,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// delay an election, so this member asks for votes as soon as they end. Returns when another member leads, or the
     /// same one in a later term, or after a while.
     async fn hint_election(&self, lost: MemberId) {
-        let mut metrics = self.core.raft.server_metrics();
+        let mut metrics = self.core.watch_server();
         let term = metrics.borrow_watched().vote.leader_id.term;
         let replaced = metrics.wait_until(move |metrics| {
             let is_later = metrics.vote.leader_id.term > term;

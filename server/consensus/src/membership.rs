@@ -156,7 +156,7 @@ impl<R: AsyncRuntime> Core<R> {
     /// Waits until the membership of the log entry `index`, or a later one, is visible to other calls and streams. Raft
     /// answers a change before it publishes the membership.
     pub(crate) async fn wait_for_membership(&self, index: LogIndex) -> Result<(), AdminError> {
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.watch_server();
         let published = metrics
             .wait_until(|metrics| metrics.membership_config.log_id().is_some_and(|id| id.index >= index.0));
         R::timeout(CHANGE_DEADLINE, published).await.map_err(|_| AdminError::Timeout)?.map_err(failed)?;

@@ -11,12 +11,6 @@ use zke_wire::Server;
 /// The time after a quorum acknowledged a leader in which no other member can be elected, in milliseconds. A leader
 /// that was killed cannot be replaced earlier.
 pub const LEADER_LEASE_MS: u64 = 200;
-/// The longest time limit for the answer to a vote request that openraft accepts, in milliseconds.
-/// [`crate::runtime::patient_runtime`] replaces it.
-pub(crate) const CONFIGURED_VOTE_DEADLINE_MS: u64 = LEADER_LEASE_MS - 1;
-/// openraft's time limit for the answer to a heartbeat, in milliseconds. A late answer still proves that no other
-/// member led when the heartbeat was sent. `raft/network/heartbeats.rs` gives up earlier.
-const HEARTBEAT_DEADLINE_MS: u64 = 5_000;
 /// The time for which a leader keeps leading after its removal, in milliseconds: enough to notify the others that the
 /// change is committed.
 const REMOVED_LEADER_STAYS_MS: u64 = 150;
@@ -103,23 +97,22 @@ impl Options {
         Duration::from_millis((self.lease_ms() * 3).div_ceil(10).clamp(LEADER_LEASE_MS, 2 * LEADER_LEASE_MS))
     }
 
-    #[allow(deprecated, reason = "send_snapshot_timeout still has to be given a value")]
     pub(crate) fn raft_config(&self) -> Result<Config, ConfigError> {
         let config = Config {
             cluster_name: "zkensemble".to_owned(),
-            // `elections.rs` decides when elections and heartbeats begin. openraft also takes its deadlines from
-            // here.
+            // `elections.rs` decides when elections and heartbeats begin, and `raft/network.rs` when a call has
+            // failed. Of these times, openraft uses only the leader's lease.
             enable_tick: false,
             enable_heartbeat: false,
             enable_elect: false,
             quorum_loss_probe_interval: None,
-            election_timeout_min: CONFIGURED_VOTE_DEADLINE_MS,
+            election_timeout_min: LEADER_LEASE_MS - 1,
             election_timeout_max: LEADER_LEASE_MS,
-            heartbeat_interval: 1,
+            // A removed leader also waits this long for its successor.
+            heartbeat_interval: REMOVED_LEADER_STAYS_MS,
             heartbeat_min_interval: None,
             // This timeout is not used: a transfer may take any time, and fails only when it makes no progress.
             install_snapshot_timeout: 600_000,
-            send_snapshot_timeout: 0,
             // The log reader limits replication by bytes. These settings limit the number of entries, each of which is
             // a batch.
             max_payload_entries: 4_096,
@@ -136,6 +129,9 @@ impl Options {
             api_batch_linger_ms: 0,
             notification_channel_size: Some(65_536),
             state_machine_channel_size: Some(1_024),
+            enable_unbounded_state_machine_buffer: Some(false),
+            enable_local_lease_read: Some(false),
+            enable_relaxed_read: Some(false),
             removed_leader_step_down: StepDownPolicy::After(REMOVED_LEADER_STAYS_MS),
             enable_pre_vote: Some(true),
             reset_backoff_on_transfer_leader: Some(true),
@@ -143,13 +139,11 @@ impl Options {
             // any case, and the next leader would send it these entries. Sending them at once shortens the time in
             // which they can be lost.
             allow_log_reversion: Some(true),
-            // Restoring the leader is unsafe: a leader that was restarted with its whole ensemble continued in its old
-            // term, and its read barrier returned index 1 after 201 acknowledged writes, in 15 of 15 runs.
+            // A former leader requests votes in its turn, like every other member.
             enable_leader_restore: Some(false),
             ..Config::default()
         };
-        // openraft sends no heartbeats by itself, so this interval may exceed the election timeout.
-        config.validate().map(|config| Config { heartbeat_interval: HEARTBEAT_DEADLINE_MS, ..config })
+        config.validate()
     }
 }
 

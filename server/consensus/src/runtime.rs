@@ -4,7 +4,6 @@ pub(crate) mod checks;
 pub mod clock;
 pub(crate) mod flushes;
 pub(crate) mod latest;
-pub(crate) mod patient_runtime;
 pub(crate) mod worker;
 
 use openraft::AsyncRuntime;

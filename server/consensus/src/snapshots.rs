@@ -35,7 +35,7 @@ use crate::runtime::worker::Worker;
 use crate::space::volume_budget;
 use crate::types::codec;
 use crate::types::{
-    CommittedLeaderId, PeerNode, RaftLogId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id,
+    CommittedLeaderId, RaftLogId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id,
 };
 use pending::PendingSnapshot;
 
@@ -46,7 +46,7 @@ const STEP_BYTES: usize = 256 << 10;
 /// Bytes per frame to another member.
 const CHUNK_BYTES: usize = 256 << 10;
 
-pub(crate) type RaftSnapshot = Snapshot<CommittedLeaderId, u64, PeerNode, SnapshotHandle>;
+pub(crate) type RaftSnapshot = Snapshot<CommittedLeaderId, RaftMembership, SnapshotHandle>;
 /// The state, its last entry, and the membership at that entry.
 pub(crate) type Loaded = (State, (Option<RaftLogId>, RaftStoredMembership));
 

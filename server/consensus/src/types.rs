@@ -13,11 +13,9 @@ use bytes::Bytes;
 use openraft::impls::{BoxedErrorSource, Entry, EntryPayload, InlineBatch, Vote, leader_id_std};
 use openraft::raft::responder::Responder;
 use openraft::vote::RaftLeaderId;
-use openraft::{AsyncRuntime, OptionalSend, RaftTypeConfig};
+use openraft::{AsyncRuntime, ChangeMembers, OptionalSend, RaftTypeConfig};
 use tokio::sync::oneshot;
 use zke_wire::Server;
-
-use crate::runtime::patient_runtime::PatientRuntime;
 
 /// The type configuration of openraft for the runtime `R`.
 pub struct TypeConfig<R>(PhantomData<fn() -> R>);
@@ -30,9 +28,11 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
     type Term = u64;
     type LeaderId = leader_id_std::LeaderId<u64, u64>;
     type Vote = Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Payload, u64, PeerNode>;
+    type Membership = RaftMembership;
+    type MembershipEdit = ChangeMembers<u64, PeerNode>;
+    type Payload = EntryPayload<Payload, RaftMembership>;
     type Entry = Entry<CommittedLeaderId, Self::Payload>;
-    type AsyncRuntime = PatientRuntime<R>;
+    type AsyncRuntime = R;
     type Responder<T>
         = Completion<T>
     where
@@ -48,10 +48,10 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
 pub type CommittedLeaderId = <leader_id_std::LeaderId<u64, u64> as RaftLeaderId>::Committed;
 pub type RaftLogId = openraft::LogId<CommittedLeaderId>;
 pub type RaftVote = Vote<leader_id_std::LeaderId<u64, u64>>;
-pub type RaftEntry = Entry<CommittedLeaderId, EntryPayload<Payload, u64, PeerNode>>;
+pub type RaftEntry = Entry<CommittedLeaderId, EntryPayload<Payload, RaftMembership>>;
 pub type RaftMembership = openraft::Membership<u64, PeerNode>;
-pub type RaftStoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, PeerNode>;
-pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, PeerNode>;
+pub type RaftStoredMembership = openraft::StoredMembership<CommittedLeaderId, RaftMembership>;
+pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, RaftMembership>;
 
 /// Receives the result of one append: applied, or refused.
 pub struct Completion<T>(oneshot::Sender<T>);

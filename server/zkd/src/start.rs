@@ -43,9 +43,6 @@ use crate::process::{container, logging, readiness, shutdown};
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
 /// separate threads.
-///
-/// More threads are also unsafe with openraft 0.10.0-alpha.37: a former leader could send its successor's commit index
-/// with its own entries, which the follower would then apply.
 const RAFT_THREADS: usize = 1;
 /// The number of threads for the admin API. Long work runs on other threads.
 const ADMIN_THREADS: usize = 1;

@@ -13,8 +13,6 @@ use zke_kit::program::Program;
 const BUILD_LIMIT: Duration = Duration::from_secs(3_600);
 /// The options of rustc with which `cargo xtask image` links its programs.
 const STATIC_FLAGS: &str = "-Ctarget-feature=+crt-static\x1f-Clink-arg=xtask/src/image/name_services.c";
-/// The only library that is in the repository, but not in the workspace.
-const PATCHED_LIBRARY: &str = "server/consensus/histograms";
 
 /// The programs to build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +57,7 @@ pub fn programs(commit: &str, build: Build) -> Result<PathBuf> {
         let selection = packages.iter().flat_map(|package| ["--package", package]);
         let (cargo, output) = match build {
             Build::Server => (cargo.args(selection), target.join("debug")),
-            Build::QuickStart => (like_quick_start(cargo, commit, &sources)?, target.join("debug")),
+            Build::QuickStart => (like_quick_start(cargo, &sources)?, target.join("debug")),
             Build::Images => {
                 let triple = format!("{ARCH}-unknown-linux-gnu");
                 let cargo = cargo.args(selection).args(["--profile", "quick", "--target", &triple]);
@@ -75,16 +73,12 @@ pub fn programs(commit: &str, build: Build) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Adds the commit's settings for the quick start, and this checkout's build folder if it can be shared.
+/// Adds the commit's settings for the quick start, and this checkout's build folder.
 ///
-/// Cargo keeps the crates of the two workspaces apart, because their hashes include the wrapper's absolute path. It
-/// would confuse two versions of [`PATCHED_LIBRARY`], which it identifies by a relative path and by file times.
-fn like_quick_start(cargo: Program, commit: &str, sources: &Path) -> Result<Program> {
-    let cargo = cargo
+/// Cargo keeps the crates of the two workspaces apart, because their hashes include the wrapper's absolute path.
+fn like_quick_start(cargo: Program, sources: &Path) -> Result<Program> {
+    Ok(cargo
         .args(["--workspace", "--config", "xtask/src/image/quick.toml"])
-        .env("RUSTC_WORKSPACE_WRAPPER", sources.join("xtask/src/image/static-rustc.sh"));
-    let checkout = Checkout::find()?;
-    let git = Program::new("git").directory(checkout.root());
-    let can_share = git.args(["diff", "--quiet", commit, "--", PATCHED_LIBRARY]).succeeds();
-    Ok(if can_share { cargo.env("CARGO_BUILD_BUILD_DIR", checkout.cargo_target()) } else { cargo })
+        .env("RUSTC_WORKSPACE_WRAPPER", sources.join("xtask/src/image/static-rustc.sh"))
+        .env("CARGO_BUILD_BUILD_DIR", Checkout::find()?.cargo_target()))
 }

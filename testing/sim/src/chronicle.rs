@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use openraft_rt_sim::SimInstant;
 use parking_lot::Mutex;
 use zke_check::event::Event;
 use zke_consensus::runtime::clock::Instant;
+use zke_sim_runtime::SimInstant;
 use zke_wire::Zxid;
 
 /// One event of the record.

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use rand::Rng;
 use zke_check::event::Op;
@@ -20,6 +19,7 @@ use zke_consensus::AsyncRuntime;
 use zke_consensus::transport::peer::FrameStream;
 use zke_front::connection::MAX_OUTSTANDING;
 use zke_handle::{Choices, Effect, Habit, Handle, TIMEOUTS_MS, requests};
+use zke_sim_runtime::SimRuntime;
 use zke_wire::{ConnectRequest, ConnectResponse, Request, SessionId};
 
 use crate::connection::Connection;

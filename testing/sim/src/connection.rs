@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use zke_client::{Conversation, Message, Reply};
 use zke_consensus::AsyncRuntime;
 use zke_consensus::transport::peer::FrameStream;
+use zke_sim_runtime::SimRuntime;
 use zke_wire::{ConnectRequest, ConnectResponse, Request};
 
 use crate::client;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::{SinkExt as _, StreamExt as _, stream};
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng};
@@ -18,6 +17,7 @@ use zke_front::auth::Random;
 use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::options::{Options, SessionTimeoutBounds};
 use zke_front::socket::{self, handshake};
+use zke_sim_runtime::SimRuntime;
 use zke_wire::keeper::Dialect;
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder};
 

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use zke_client::new_session;
 use zke_consensus::AsyncRuntime;
 use zke_front::connection::MAX_OUTSTANDING;
+use zke_sim_runtime::SimRuntime;
 use zke_test_client::raw;
 use zke_wire::{ConnectRequest, Request, Zxid};
 

@@ -4,12 +4,12 @@ mod membership;
 
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use zke_check::event::{Event, Phase};
 use zke_consensus::AsyncRuntime;
+use zke_sim_runtime::SimRuntime;
 use zke_storage::disk::Fault;
 
 use crate::network::Weather;

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -23,6 +22,7 @@ use tokio::sync::mpsc;
 use zke_consensus::runtime::clock::Instant as _;
 use zke_consensus::transport::peer::{FrameStream, Hello, Transport};
 use zke_consensus::{AsyncRuntime, PeerNode};
+use zke_sim_runtime::{SimInstant, SimRuntime};
 
 use crate::process_time::ProcessTime;
 use crate::world::Member;

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::AsyncRuntime;
+use zke_sim_runtime::SimRuntime;
 
 thread_local! {
     /// The process whose task is being polled.

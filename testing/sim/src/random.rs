@@ -5,7 +5,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -13,6 +12,7 @@ use zke_check::event::Event;
 use zke_check::{History, Verdict};
 use zke_consensus::{AsyncRuntime, Options};
 use zke_handle::{Habit, requests};
+use zke_sim_runtime::SimRuntime;
 use zke_tree::State;
 use zke_wire::Id;
 use zke_wire::keeper::Dialect;
@@ -112,8 +112,6 @@ fn finding_of(said: &str) -> String {
     const ORACLES: [&str; 8] = ["LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:"];
     match said {
         said if ORACLES.iter().any(|oracle| said.starts_with(oracle)) => said.to_owned(),
-        // The simulation stopped, or did not advance in time.
-        said if said.starts_with("rt-sim:") => format!("LIVE: {said}"),
         said => format!("ASSERTION: {said}"),
     }
 }

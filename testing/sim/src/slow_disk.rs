@@ -8,11 +8,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use zke_consensus::AsyncRuntime;
+use zke_sim_runtime::SimRuntime;
 use zke_storage::disk::Fault;
 use zke_storage::{Flush, Pace, SimDisk};
 

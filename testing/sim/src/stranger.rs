@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use openraft_rt_sim::SimRuntime;
 use zke_consensus::AsyncRuntime;
 use zke_consensus::transport::peer::{FrameStream, Hello, StreamKind};
+use zke_sim_runtime::SimRuntime;
 use zke_tree::{Command, MemberId, Now, Origin, Proposal, Settings, newest_apply_level};
 
 use crate::commands;

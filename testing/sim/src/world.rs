@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::{AsyncRuntime, Configured, MemberHandle, Memory, Options, PeerNode, Role, Serving};
 use zke_front::clients::Clients;
 use zke_front::options::Options as FrontOptions;
+use zke_sim_runtime::SimRuntime;
 use zke_storage::SimDisk;
 use zke_storage::disk::{Fault, Point};
 use zke_wire::{Server, SessionId};
@@ -145,7 +145,6 @@ pub fn run_with<F: Future<Output = ()> + Send + 'static>(
         panics::expect_none();
         *written.lock() = chronicle.take();
     });
-    drop(runtime);
     std::mem::take(&mut *lines.lock())
 }
 

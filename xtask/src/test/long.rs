@@ -95,7 +95,7 @@ pub const STAGES: [Long; 34] = [
         server/tree/src/state/transaction/keeper server/zkd/src/existing_data/keeper_node e2e/tests/clickhouse
         docs/tasks/clickhouse"),
     long(Simulation, 9, SERVER, "server/tree/src/ server/storage/src/ server/consensus/ server/front/ testing/sim/
-        testing/check/ testing/handle/ docs/internals/simulation"),
+        testing/runtime/ testing/check/ testing/handle/ docs/internals/simulation"),
     long(Kazoo, 4, SERVER, "server/wire/src/ server/front/ e2e/kazoo/ xtask/src/kazoo"),
     long(ZookeeperTests, 15, SERVER, "testing/zookeeper-tests/ xtask/src/zookeeper_tests"),
     long(Torture, 5, SERVER, "server/consensus/ server/net/ server/storage/src/ testing/torture/ testing/check/

@@ -1,5 +1,6 @@
 //! Streams that other members opened to this one.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use crate::member::SenderInfo;
 use crate::membership::probe::ProbeAnswer;
 use crate::membership::promises::Promises;
 use crate::raft::log_store::from_raft;
+use crate::runtime::flushes::Flushes;
 use crate::snapshots::continuity::LacksCommands;
 use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Snapshots, transfer};
@@ -51,6 +53,7 @@ pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) space: Arc<Space>,
     pub(crate) log_room: Arc<LogRoom>,
+    pub(crate) flushes: Arc<Flushes>,
     /// See [`MemberHandle::set_note`](crate::MemberHandle::set_note).
     pub(crate) note: parking_lot::Mutex<String>,
 }
@@ -100,8 +103,12 @@ impl<R: AsyncRuntime> Acceptor<R> {
         }
     }
 
+    /// Answers each request after the entries that the log had at its arrival are durable. Raft would answer a heartbeat
+    /// earlier, and a leader could then hand over to a member whose disk hangs.
     async fn serve_append(self: Arc<Self>, from: MemberId, stream: FrameStream) -> io::Result<()> {
         let FrameStream { outgoing, incoming } = stream;
+        // Raft limits the number of unanswered requests.
+        let earlier_appends = Arc::new(parking_lot::Mutex::new(VecDeque::new()));
         let requests = stream::unfold(
             (self.clone(), incoming, 0),
             move |(inner, mut incoming, mut queued_bytes)| async move {
@@ -115,9 +122,13 @@ impl<R: AsyncRuntime> Acceptor<R> {
                 Some((inner.admit_append(from, frame).await?, (inner, incoming, queued_bytes)))
             },
         );
+        let (flushes, arrivals) = (self.flushes.clone(), earlier_appends.clone());
+        let requests = requests.inspect(move |_| arrivals.lock().push_back(flushes.last_append()));
         let mut results = std::pin::pin!(self.core.raft.stream_append(requests));
         while let Some(result) = results.next().await {
             let result = result.map_err(io::Error::other)?;
+            let earlier = earlier_appends.lock().pop_front().filter(|_| result.is_ok());
+            self.flushes.wait_durable(earlier.unwrap_or(0)).await;
             if outgoing.send(codec::encode_append_result(&result)).await.is_err() {
                 break;
             }
@@ -196,14 +207,15 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     async fn serve_call(&self, kind: StreamKind, from: MemberId, mut stream: FrameStream) -> io::Result<()> {
         let Some(request) = stream.incoming.recv().await else { return Ok(()) };
+        let own_vote = self.core.raft.server_metrics().borrow_watched().vote;
         let answer = match kind {
             StreamKind::Vote => {
-                let request = codec::decode_vote_request(request).map_err(io::Error::other)?;
+                let request = codec::decode_vote_request(request, own_vote).map_err(io::Error::other)?;
                 expect_own(&request.vote, from)?;
                 codec::encode_vote_response(&self.core.raft.vote(request).await.map_err(io::Error::other)?)
             }
             StreamKind::PreVote => {
-                let request = codec::decode_vote_request(request).map_err(io::Error::other)?;
+                let request = codec::decode_vote_request(request, own_vote).map_err(io::Error::other)?;
                 expect_own(&request.vote, from)?;
                 codec::encode_vote_response(
                     &self.core.raft.pre_vote(request).await.map_err(io::Error::other)?,

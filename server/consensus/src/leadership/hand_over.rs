@@ -36,7 +36,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.note_transfer(reason, MemberId(to));
         // As a follower, this member must give the successor the time for its election.
         *self.core.leader_round_trip.lock() = round_trip;
-        let (me, mut metrics) = (self.core.member.id().0, self.core.raft.server_metrics());
+        let (me, mut metrics) = (self.core.member.id().0, self.core.watch_server());
         let moved = R::timeout(Duration::from_millis(TRANSFER_WAIT_MS + round_trip.transfer_ms()), async {
             self.core.raft.trigger().transfer_leader(to).await.map_err(failed)?;
             // This fails if Raft has stopped, which also ends the leadership.

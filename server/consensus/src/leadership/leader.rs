@@ -19,7 +19,7 @@ pub(crate) async fn run<R: AsyncRuntime>(
     leadership: &Arc<Leadership<R>>,
     reconciler: &Reconciler<R>,
 ) {
-    let (mut changes, mut metrics) = (core.raft.server_metrics(), core.raft.metrics());
+    let (mut changes, mut metrics) = (core.watch_server(), core.raft.metrics());
     while !core.is_stopping() {
         if core.raft.is_leader()
             && let Some(term) = wait_own_blank(core).await

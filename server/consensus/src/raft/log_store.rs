@@ -9,7 +9,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
-use futures::{Stream, TryStreamExt as _, stream};
+use futures::{Stream, stream};
 use openraft::impls::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{AsyncRuntime, LogState, OptionalSend, RaftLogReader};
@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use zke_net::causes::chain;
 use zke_storage::{Done, Entry, LogDriver, LogId, LogReader, Payload, StorageError, Vote};
 
+use crate::raft::placeholders::Placeholders;
 use crate::raft::sole_member::{self, SoleMember};
 use crate::runtime::flushes::Flushes;
 use crate::types::{self, RaftEntry, RaftLogId, RaftVote, TypeConfig, codec, log_id};
@@ -30,11 +31,12 @@ pub struct LogStore<L: LogDriver> {
     driver: Arc<L>,
     flushes: Arc<Flushes>,
     sole_member: Arc<SoleMember>,
+    placeholders: Arc<Placeholders>,
 }
 
 impl<L: LogDriver> LogStore<L> {
     pub(crate) fn new(driver: L, flushes: Arc<Flushes>, sole_member: Arc<SoleMember>) -> LogStore<L> {
-        LogStore { driver: Arc::new(driver), flushes, sole_member }
+        LogStore { driver: Arc::new(driver), flushes, sole_member, placeholders: Arc::default() }
     }
 
     /// Counts an operation as pending until `report` is called.
@@ -71,7 +73,7 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
     }
 
     async fn get_log_reader(&mut self) -> LogView<L> {
-        LogView { reader: self.driver.reader() }
+        LogView { reader: self.driver.reader(), placeholders: self.placeholders.clone() }
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
@@ -89,8 +91,15 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<Entry> = entries.into_iter().map(to_entry).collect();
-        let done = self.counted(move |result| callback.io_completed(result.map_err(io::Error::other)));
+        let entries = entries.into_iter().inspect(|entry| self.placeholders.on_append(entry));
+        let entries: Vec<Entry> = entries.map(to_entry).collect();
+        let (flushes, number) = (self.flushes.clone(), self.flushes.begin_append());
+        let done = self.counted(move |result| {
+            if result.is_ok() {
+                flushes.end_append(number);
+            }
+            callback.io_completed(result.map_err(io::Error::other));
+        });
         let small = sole_member::are_small(entries.iter().map(|entry| entry.payload.bytes().len()));
         if small && self.sole_member.is_alone() {
             self.driver.append_here(entries, done);
@@ -102,6 +111,7 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
 
     async fn truncate_after(&mut self, last_log_id: Option<RaftLogId>) -> io::Result<()> {
         let after = last_log_id.map(from_raft);
+        self.placeholders.on_truncate(after.map_or(0, |after| after.index + 1));
         self.durable(|log, done| log.truncate_after(after, done)).await
     }
 
@@ -122,18 +132,7 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
 /// Reads the log while it is written.
 pub struct LogView<L: LogDriver> {
     reader: LogReader<L::Disk>,
-}
-
-impl<L: LogDriver> LogView<L> {
-    /// Reads as many entries from the start of `range` as fit into a replication request.
-    async fn first_of<R: AsyncRuntime>(&self, range: Range<u64>) -> io::Result<Vec<RaftEntry>> {
-        if L::IS_INLINE || self.reader.is_in_memory(range.start) {
-            return read(&self.reader, range, REPLICATION_BYTES_MAX);
-        }
-        // Heartbeats must not wait for the disk.
-        let reader = self.reader.clone();
-        R::spawn_blocking(move || read(&reader, range, REPLICATION_BYTES_MAX)).await?
-    }
+    placeholders: Arc<Placeholders>,
 }
 
 impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> {
@@ -144,27 +143,22 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> 
         read(&self.reader, indexes(range), usize::MAX)
     }
 
-    /// Returns nothing if the entry at `start` is purged. openraft would send the later entries without a check, and the
-    /// gap would stop the follower.
+    /// Reads as many entries from `start` on as fit into a replication request.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
-        let entries = self.first_of::<R>(start..end).await?;
-        let has_gap = entries.first().is_some_and(|first| first.log_id.index != start);
-        Ok(if has_gap { Vec::new() } else { entries })
+        if L::IS_INLINE || self.reader.is_in_memory(start) {
+            return read(&self.reader, start..end, REPLICATION_BYTES_MAX);
+        }
+        // Heartbeats must not wait for the disk.
+        let reader = self.reader.clone();
+        R::spawn_blocking(move || read(&reader, start..end, REPLICATION_BYTES_MAX)).await?
     }
 
-    /// Reads the entries to apply in parts, because after a start they can take gigabytes. None of them is purged
-    /// meanwhile: Raft purges only what an applied state contains.
+    /// Returns [`Placeholders`] for the entries to apply.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
     ) -> impl Stream<Item = io::Result<RaftEntry>> + OptionalSend {
-        let (view, Range { start, end }) = (&*self, indexes(range));
-        let parts = stream::try_unfold(start, move |start| async move {
-            let entries = if start < end { view.first_of::<R>(start..end).await? } else { Vec::new() };
-            let next = entries.last().map(|last| last.log_id.index + 1);
-            io::Result::Ok(next.map(|next| (stream::iter(entries.into_iter().map(Ok)), next)))
-        });
-        parts.try_flatten()
+        stream::iter(self.placeholders.of(indexes(range)).map(Ok))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<RaftVote>> {
@@ -217,7 +211,7 @@ fn to_entry(entry: RaftEntry) -> Entry {
     Entry { id: from_raft(entry.log_id), payload }
 }
 
-fn to_raft_entry(entry: Entry) -> io::Result<RaftEntry> {
+pub(crate) fn to_raft_entry(entry: Entry) -> io::Result<RaftEntry> {
     let payload = match entry.payload {
         Payload::Blank => EntryPayload::Blank,
         Payload::Proposal(bytes) => EntryPayload::Normal(types::Payload(bytes)),
@@ -230,51 +224,3 @@ fn to_raft_entry(entry: Entry) -> io::Result<RaftEntry> {
 
 #[cfg(test)]
 pub(crate) mod suite;
-
-#[cfg(test)]
-mod tests {
-    use std::pin::pin;
-
-    use openraft_rt_tokio::TokioRuntime;
-    use zke_storage::{Log, LogOptions, LogThread, SimDisk};
-    use zke_tree::MemberId;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn entries_to_apply_are_read_in_parts() {
-        let options =
-            LogOptions { segment_bytes: 2 << 20, tail_cache_bytes: 0, ..LogOptions::new(MemberId(1)) };
-        let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
-        let mut view = LogView::<LogThread<SimDisk>> { reader: log.reader() };
-        let payload = Payload::Proposal(vec![7; REPLICATION_BYTES_MAX / 3].into());
-        let mut append = |indexes: Range<u64>| {
-            let entry = |index| Entry { id: LogId { term: 1, index }, payload: payload.clone() };
-            log.append(&indexes.map(entry).collect::<Vec<_>>());
-            log.flush().unwrap();
-        };
-        append(0..5);
-        let entries = RaftLogReader::<TypeConfig<TokioRuntime>>::entries_stream(&mut view, 1..8).await;
-        let mut indexes = pin!(entries.map_ok(|entry| entry.log_id.index));
-        assert_eq!(indexes.try_next().await.unwrap(), Some(1));
-        // If the stream had read everything in advance, it would miss these entries.
-        append(5..9);
-        assert_eq!(indexes.try_collect::<Vec<_>>().await.unwrap(), [2, 3, 4, 5, 6, 7]);
-    }
-
-    #[tokio::test]
-    async fn replication_gets_no_entries_after_a_gap() {
-        let options = LogOptions { segment_bytes: 64 << 10, ..LogOptions::new(MemberId(1)) };
-        let (mut log, _) = Log::open(SimDisk::new(1), options).unwrap();
-        let id = |index| LogId { term: 1, index };
-        log.append(&[0, 1, 2, 3, 4].map(|index| Entry { id: id(index), payload: Payload::Blank }));
-        log.purge(id(2));
-        log.flush().unwrap();
-        let mut view = LogView::<LogThread<SimDisk>> { reader: log.reader() };
-        for (start, count) in [(2, 0), (3, 2)] {
-            let read =
-                RaftLogReader::<TypeConfig<TokioRuntime>>::limited_get_log_entries(&mut view, start, 5);
-            assert_eq!(read.await.unwrap().len(), count, "from {start}");
-        }
-    }
-}

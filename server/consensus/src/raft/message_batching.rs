@@ -104,7 +104,7 @@ impl<S: Stream<Item = Request<R>> + Send + Unpin, R: AsyncRuntime> Pacing<S, R> 
 mod tests {
     use futures::channel::mpsc;
     use openraft::impls::EntryPayload;
-    use openraft_rt_sim::{SimInstant, SimRuntime};
+    use zke_sim_runtime::{SimInstant, SimRuntime};
 
     use super::*;
     use crate::types::{RaftEntry, RaftVote, log_id};
@@ -142,7 +142,7 @@ mod tests {
     }
 
     fn describe(request: Request<SimRuntime>) -> String {
-        let ms = SimInstant::now().elapsed_since_start().as_millis();
+        let ms = SimInstant::now().since_start().as_millis();
         match request.entries.first() {
             Some(entry) => format!("e{}@{ms}", entry.log_id.index),
             None => format!("c{}@{ms}", request.leader_commit.unwrap().index),

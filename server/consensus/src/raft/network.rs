@@ -31,7 +31,7 @@ use crate::snapshots::{SnapshotHandle, transfer};
 use crate::space::log_room::LogRoom;
 use crate::transport::addresses::Addresses;
 use crate::transport::peer::{self, FrameStream, Hello, StreamKind, Transport as _};
-use crate::types::{CommittedLeaderId, PeerNode, RaftVote, TypeConfig, codec};
+use crate::types::{CommittedLeaderId, PeerNode, RaftMembership, RaftVote, TypeConfig, codec};
 
 type Rpc<R, T> = Result<T, RPCError<TypeConfig<R>>>;
 
@@ -42,6 +42,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// its member still runs.
 const RETRY_FIRST: [Duration; 3] =
     [Duration::from_millis(5), Duration::from_millis(20), Duration::from_millis(50)];
+
+/// Time limit for the answer to a vote request or a hand-over. A voter may have to wait for two flushes, and a flush may
+/// take a second.
+const CALL_DEADLINE: Duration = Duration::from_millis(2_500);
 
 /// Makes one [`PeerClient`] for each other member.
 pub struct Network<R: AsyncRuntime> {
@@ -120,7 +124,7 @@ pub struct PeerClient<R: AsyncRuntime> {
     /// The size of the unanswered append requests at which the next one waits. They are in the memory of either member.
     window_bytes: usize,
     target: MemberId,
-    /// The name and address of the member when this client was created.
+    /// The name and address of the member. openraft replaces this client if they change.
     node: PeerNode,
     purpose: Purpose,
     /// The append stream, which stays open between requests. openraft uses it for one operation at a time, so the
@@ -155,28 +159,23 @@ impl<R: AsyncRuntime> PeerClient<R> {
         self.member.hello(kind, self.target)
     }
 
-    /// Returns the member with its current address. openraft keeps a client for the whole term, also if the address
-    /// changes.
-    fn current_node(&self) -> PeerNode {
-        self.addresses.node_of(self.target).unwrap_or_else(|| self.node.clone())
-    }
-
     /// Returns the name and the addresses of the member, for the log.
     fn places(&self) -> String {
-        let places = self.addresses.places(&self.current_node()).into_iter().map(|place| place.address);
+        let places = self.addresses.places(&self.node).into_iter().map(|place| place.address);
         format!("{} at {}", self.node.name, places.collect::<Vec<_>>().join(" or "))
     }
 
     async fn open(&self, kind: StreamKind) -> io::Result<FrameStream> {
-        let opened = self.addresses.open(self.current_node(), self.hello(kind)?).await;
+        let opened = self.addresses.open(self.node.clone(), self.hello(kind)?).await;
         self.unreachable_members.note(self.target, || self.places(), opened.as_ref().err());
         opened.inspect_err(|error| self.member.on_refusal(error))
     }
 
-    /// Sends one request and returns its answer. openraft ends the call after its deadline.
+    /// Sends one request and returns its answer.
     async fn call(&self, kind: StreamKind, request: Bytes) -> Rpc<R, Bytes> {
         let call = async { self.open(kind).await?.call(request).await };
-        call.await.map_err(unreachable::<R>)
+        let answer = R::timeout(CALL_DEADLINE, call).await;
+        answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(unreachable::<R>)
     }
 }
 
@@ -214,10 +213,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
         _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
         let answer = self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc)).await?;
-        let mut response = codec::decode_vote_response::<R>(answer).map_err(garbled::<R>)?;
-        // If a refusal has this member's vote marked as committed, openraft treats it as higher and cancels the pre-vote.
-        response.vote.committed = false;
-        Ok(response)
+        codec::decode_vote_response(answer).map_err(garbled::<R>)
     }
 }
 
@@ -238,7 +234,7 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
     async fn full_snapshot(
         &mut self,
         vote: RaftVote,
-        snapshot: Snapshot<CommittedLeaderId, u64, PeerNode, SnapshotHandle>,
+        snapshot: Snapshot<CommittedLeaderId, RaftMembership, SnapshotHandle>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {

@@ -10,6 +10,8 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend};
 use zke_tree::{Command, WriteOp};
 
+use crate::raft::log_store::to_raft_entry;
+use crate::raft::placeholders::is_placeholder;
 use crate::raft::sole_member::{self, SoleMember};
 use crate::replica::{Committed, Replica};
 use crate::runtime::worker::Worker;
@@ -21,6 +23,9 @@ use crate::types::{RaftEntry, RaftLogId, RaftSnapshotMeta, RaftStoredMembership,
 /// Maximum number of entries that the apply thread applies at a time. It limits how long a request for a
 /// snapshot waits.
 const APPLY_ENTRIES_MAX: usize = 256;
+
+/// Maximum size of the entries that are read from the log at a time, except for a single larger entry.
+const READ_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum number of operations that are applied on the thread of Raft in one step. Their size is no bound on the work:
 /// an operation of 20 bytes can check the longest ACL.
@@ -51,6 +56,44 @@ impl StateMachine {
     ) -> StateMachine {
         StateMachine { replica, snapshots, apply, sole_member, log_room }
     }
+
+    /// Applies the entries of the log up to `last`. None of them is purged meanwhile: Raft purges only what an applied
+    /// state contains.
+    async fn apply_stored(&self, last: u64) -> io::Result<()> {
+        let next = || self.replica.last_applied().map_or(0, |applied| applied.index + 1);
+        while next() <= last {
+            let (start, log) = (next(), self.log_room.clone());
+            let end = (last + 1).min(start + APPLY_ENTRIES_MAX as u64);
+            // Heartbeats must not wait for the disk.
+            let worker = if log.is_in_memory(start) { &Worker::Inline } else { &self.apply };
+            let read = worker.run(move || log.entries(start..end, READ_BYTES_MAX)).await?;
+            let entries = read.map_err(io::Error::other)?;
+            if entries.first().is_none_or(|first| first.id.index != start) {
+                return Err(io::Error::other(format!("the committed entry {start} is not in the log")));
+            }
+            self.apply_part(entries.into_iter().map(to_raft_entry).collect::<io::Result<_>>()?).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_part(&self, entries: Vec<RaftEntry>) -> io::Result<()> {
+        #[cfg(feature = "fault")]
+        let entries = crate::fault::to_apply(entries);
+        let are_small = sole_member::are_small(entries.iter().map(bytes_of));
+        let entries: Vec<_> = entries.into_iter().map(Committed::from).collect();
+        // Counting decodes the entries, which this thread must not do for large ones.
+        let operations = are_small.then(|| commands(&entries).map(operations).sum::<usize>());
+        // Small entries are applied on the thread that Raft runs on, so that a single write does not wait for
+        // another thread to wake up. This takes microseconds, but up to 50 ms for each session that is closed. A
+        // read may hold the lock for longer. Neither may delay the messages to other members for long.
+        let here = operations.is_some_and(|operations| {
+            operations <= SMALL_OPERATIONS_MAX
+                && (self.sole_member.is_alone()
+                    || closed_sessions(&entries) <= 1 && self.replica.is_free(operations))
+        });
+        let (replica, worker) = (self.replica.clone(), if here { &Worker::Inline } else { &self.apply });
+        worker.run_steps(entries, move |entry| replica.apply(entry)).await
+    }
 }
 
 impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
@@ -69,22 +112,10 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         while let Some(chunk) = chunks.next().await {
             let (entries, responders): (Vec<_>, Vec<_>) =
                 chunk.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
-            #[cfg(feature = "fault")]
-            let entries = crate::fault::to_apply(entries);
-            let are_small = sole_member::are_small(entries.iter().map(bytes_of));
-            let entries: Vec<_> = entries.into_iter().map(Committed::from).collect();
-            // Counting decodes the entries, which this thread must not do for large ones.
-            let operations = are_small.then(|| commands(&entries).map(operations).sum::<usize>());
-            // Small entries are applied on the thread that Raft runs on, so that a single write does not wait for
-            // another thread to wake up. This takes microseconds, but up to 50 ms for each session that is closed. A
-            // read may hold the lock for longer. Neither may delay the messages to other members for long.
-            let here = operations.is_some_and(|operations| {
-                operations <= SMALL_OPERATIONS_MAX
-                    && (self.sole_member.is_alone()
-                        || closed_sessions(&entries) <= 1 && self.replica.is_free(operations))
-            });
-            let (replica, worker) = (self.replica.clone(), if here { &Worker::Inline } else { &self.apply });
-            worker.run_steps(entries, move |entry| replica.apply(entry)).await?;
+            match entries.last().filter(|_| entries.iter().any(is_placeholder)) {
+                Some(last) => self.apply_stored(last.log_id.index).await?,
+                None => self.apply_part(entries).await?,
+            }
             responders.into_iter().flatten().for_each(|responder| responder.send(()));
         }
         Ok(())
@@ -221,13 +252,20 @@ async fn build_with_reserve(
 #[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
+    use openraft::RaftLogReader;
+    use openraft::storage::RaftLogStorage;
     use openraft_rt_tokio::TokioRuntime;
-    use zke_storage::{Log, LogId, LogOptions, SimDisk, SnapshotFingerprint, SnapshotStore};
+    use zke_storage::{
+        Entry, Log, LogId, LogInline, LogOptions, SimDisk, SnapshotFingerprint, SnapshotStore,
+    };
     use zke_tree::Proposal;
     use zke_wire::SessionId;
 
     use super::*;
+    use crate::raft::log_store::LogStore;
     use crate::raft::log_store::suite::blank_replica;
+    use crate::runtime::clock::SystemClock;
+    use crate::runtime::flushes::Flushes;
     use crate::types::{Payload, log_id};
 
     #[tokio::test]
@@ -267,6 +305,29 @@ mod tests {
         replica.replace(|| Err(io::Error::other("unreadable")), Default::default()).unwrap_err();
         assert!(snapshots.capture(&replica).is_err() && snapshots.build(replica).await.is_err());
         assert_eq!(store.list().unwrap(), []);
+    }
+
+    #[tokio::test]
+    async fn raft_holds_no_payloads_and_few_placeholders_while_a_long_log_is_applied() {
+        type Config = TypeConfig<TokioRuntime>;
+        let (mut log, _) = Log::open(SimDisk::new(1), LogOptions::new(Default::default())).unwrap();
+        let entry = |index| Entry { id: LogId { term: 1, index }, payload: zke_storage::Payload::Blank };
+        log.append(&(0..5_000).map(entry).collect::<Vec<_>>());
+        log.flush().unwrap();
+        let store = SnapshotStore::open(SimDisk::new(1), 1).unwrap();
+        let snapshots = Arc::new(Snapshots::new(store, Worker::Inline, Worker::Inline));
+        let (replica, log_room) = (blank_replica(), Arc::new(LogRoom::new(log.reader(), log.reserve())));
+        let mut machine =
+            StateMachine::new(replica.clone(), snapshots, Worker::Inline, Arc::default(), log_room);
+        let flushes = Arc::new(Flushes::new(Arc::new(SystemClock)));
+        let mut store = LogStore::new(LogInline::new(log), flushes, Arc::default());
+
+        let mut view = RaftLogStorage::<Config>::get_log_reader(&mut store).await;
+        let held: Vec<_> = RaftLogReader::<Config>::entries_stream(&mut view, 0..4_900).await.collect().await;
+        assert!(held.len() < 3_000 && held.iter().flatten().all(is_placeholder));
+        let entries = futures::stream::iter(held).map(|entry| Ok((entry?, None)));
+        RaftStateMachine::<Config>::apply(&mut machine, entries).await.unwrap();
+        assert_eq!(replica.last_applied(), Some(log_id(1, 4_899)));
     }
 
     fn is_applied_here(commands: Vec<Command>) -> bool {

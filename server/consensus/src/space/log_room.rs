@@ -23,6 +23,8 @@ trait Files: Send + Sync {
     fn filling(&self) -> FillLevel;
     /// See [`LogReader::entries`].
     fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError>;
+    /// See [`LogReader::is_in_memory`].
+    fn is_in_memory(&self, index: u64) -> bool;
     /// See [`LogReader::last`].
     fn last(&self) -> Option<LogId>;
     /// See [`LogReader::purged`].
@@ -50,6 +52,10 @@ impl<D: Disk> Files for DiskFiles<D> {
 
     fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
         self.log.entries(range, max_bytes)
+    }
+
+    fn is_in_memory(&self, index: u64) -> bool {
+        self.log.is_in_memory(index)
     }
 
     fn last(&self) -> Option<LogId> {
@@ -223,6 +229,11 @@ impl LogRoom {
     /// See [`LogReader::entries`].
     pub(crate) fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
         self.files.entries(range, max_bytes)
+    }
+
+    /// See [`LogReader::is_in_memory`].
+    pub(crate) fn is_in_memory(&self, index: u64) -> bool {
+        self.files.is_in_memory(index)
     }
 
     /// Records that the archiver needs the entries from `index` on. This holds until the boot clock shows `until_ms`.

@@ -34,8 +34,6 @@ const HEAD_START: Duration = Duration::from_millis(60);
 pub(crate) struct Addresses<R> {
     transport: Arc<dyn Transport>,
     book: Arc<AddressBook>,
-    /// The membership at the last check.
-    membership: Mutex<RaftStoredMembership>,
     runtime: PhantomData<fn() -> R>,
 }
 
@@ -82,12 +80,7 @@ impl<R> Addresses<R> {
             Configured::ByClients { first } => AddressBook::new(first),
             Configured::Nowhere | Configured::ByOperator { .. } => AddressBook::default(),
         };
-        Addresses { transport, book: Arc::new(book), membership: Mutex::default(), runtime: PhantomData }
-    }
-
-    /// Returns the name and the replicated address of a member, as they were at the last check.
-    pub fn node_of(&self, member: MemberId) -> Option<PeerNode> {
-        self.membership.lock().get_node(&member.0).cloned()
+        Addresses { transport, book: Arc::new(book), runtime: PhantomData }
     }
 
     /// Whether this server last answered at its address in the file.
@@ -107,12 +100,11 @@ impl<R> Addresses<R> {
 }
 
 impl<R: AsyncRuntime> Addresses<R> {
-    /// Records the membership and announces the other members to the transport. A follower connects only to its
-    /// leader, so it would otherwise resolve the other names first during an election.
+    /// Announces the other members to the transport. A follower connects only to its leader, so it would otherwise
+    /// resolve the other names first during an election.
     pub fn record(&self, membership: RaftStoredMembership, own: MemberId) {
         let others = membership.nodes().filter(|(id, _)| **id != own.0);
         let places = others.flat_map(|(_, node)| self.places(node)).collect();
-        *self.membership.lock() = membership;
         self.transport.prepare(places);
     }
 

@@ -11,8 +11,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::AsyncRuntime;
 use openraft::impls::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use zke_tree::EnsembleId;
 
@@ -268,18 +268,20 @@ pub fn decode_append<R: AsyncRuntime>(bytes: Bytes) -> Decoded<AppendEntriesRequ
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub fn encode_append_result<R: AsyncRuntime>(result: &StreamAppendResult<TypeConfig<R>>) -> Bytes {
+/// Omits the hint of a conflict, which earlier releases cannot decode. It would only shorten the search for the last
+/// common entry.
+pub fn encode_append_result<R: AsyncRuntime>(result: &AppendResult<TypeConfig<R>>) -> Bytes {
     let mut out = BytesMut::with_capacity(32);
     match result {
         Ok(matched) => {
             out.put_u8(0);
             put_optional_log_id(&mut out, matched.as_ref());
         }
-        Err(StreamAppendError::Conflict(log_id)) => {
+        Err(AppendError::Conflict { log_id, .. }) => {
             out.put_u8(1);
             put_log_id(&mut out, log_id);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             out.put_u8(2);
             put_vote(&mut out, vote);
         }
@@ -287,12 +289,12 @@ pub fn encode_append_result<R: AsyncRuntime>(result: &StreamAppendResult<TypeCon
     out.freeze()
 }
 
-pub fn decode_append_result<R: AsyncRuntime>(bytes: Bytes) -> Decoded<StreamAppendResult<TypeConfig<R>>> {
+pub fn decode_append_result<R: AsyncRuntime>(bytes: Bytes) -> Decoded<AppendResult<TypeConfig<R>>> {
     let mut decoder = Decoder::new(bytes, "append result");
     let result = match decoder.u8()? {
         0 => Ok(decoder.optional_log_id()?),
-        1 => Err(StreamAppendError::Conflict(decoder.log_id()?)),
-        2 => Err(StreamAppendError::HigherVote(decoder.vote()?)),
+        1 => Err(AppendError::Conflict { log_id: decoder.log_id()?, hint: None }),
+        2 => Err(AppendError::HigherVote(decoder.vote()?)),
         _ => return Err(decoder.wrong()),
     };
     decoder.end()?;
@@ -303,14 +305,21 @@ pub fn encode_vote_request<R: AsyncRuntime>(request: &VoteRequest<TypeConfig<R>>
     let mut out = BytesMut::with_capacity(40);
     put_vote(&mut out, &request.vote);
     put_optional_log_id(&mut out, request.last_log_id.as_ref());
-    out.put_u8(request.leadership_transfer.into());
+    out.put_u8(request.leadership_transfer_from.is_some().into());
     out.freeze()
 }
 
-pub fn decode_vote_request<R: AsyncRuntime>(bytes: Bytes) -> Decoded<VoteRequest<TypeConfig<R>>> {
+/// Decodes a request to a voter whose vote is `own`.
+///
+/// The request says whether a leader has handed over, but not which. It is the one of the term before the request.
+pub fn decode_vote_request<R: AsyncRuntime>(
+    bytes: Bytes,
+    own: RaftVote,
+) -> Decoded<VoteRequest<TypeConfig<R>>> {
     let mut decoder = Decoder::new(bytes, "vote request");
     let mut request = VoteRequest::new(decoder.vote()?, decoder.optional_log_id()?);
-    request.leadership_transfer = decoder.bool()?;
+    let follows_own = own.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+    request.leadership_transfer_from = (decoder.bool()? && follows_own).then_some(own);
     decoder.end()?;
     Ok(request)
 }
@@ -380,4 +389,25 @@ pub fn decode_transfer_response<R: AsyncRuntime>(
     };
     decoder.end()?;
     Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft_rt_tokio::TokioRuntime;
+
+    use super::*;
+
+    #[test]
+    fn a_hand_over_is_a_flag_that_counts_only_for_the_leader_of_the_previous_term() {
+        let mut request = VoteRequest::<TypeConfig<TokioRuntime>>::new(RaftVote::new(5, 2), None);
+        let from = |request: &VoteRequest<_>, own| {
+            let decoded = decode_vote_request::<TokioRuntime>(encode_vote_request(request), own);
+            decoded.unwrap().leadership_transfer_from
+        };
+        let (previous, earlier) = (RaftVote::new_committed(4, 1), RaftVote::new_committed(3, 1));
+        assert_eq!(from(&request, previous), None);
+        request.leadership_transfer_from = Some(previous);
+        assert_eq!(encode_vote_request(&request)[17..], [0, 1]);
+        assert_eq!([previous, earlier].map(|own| from(&request, own)), [Some(previous), None]);
+    }
 }

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use zke_check::event::{Event, Phase};
 use zke_consensus::{AsyncRuntime, MemberStatus};
+use zke_sim_runtime::SimRuntime;
 use zke_tree::{LogIndex, MemberId};
 
 use crate::world::{End, Member, World, machine_of};

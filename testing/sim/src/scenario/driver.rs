@@ -9,11 +9,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use openraft_rt_sim::SimRuntime;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{Rng, SeedableRng};
 use zke_consensus::{AsyncRuntime, Options, Role};
+use zke_sim_runtime::SimRuntime;
 use zke_tree::{Command, State, WriteOp, newest_apply_level};
 
 use crate::commands;

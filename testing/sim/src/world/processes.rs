@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures::future::BoxFuture;
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::runtime::clock::RuntimeClock;
 use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Memory, Options, Setup, StartError};
@@ -14,6 +13,7 @@ use zke_front::hub::Hub;
 use zke_front::options::Options as FrontOptions;
 use zke_front::telemetry::stats::Stats;
 use zke_net::causes::chain;
+use zke_sim_runtime::SimRuntime;
 use zke_storage::{Disk, SimDisk};
 use zke_tree::EnsembleId;
 

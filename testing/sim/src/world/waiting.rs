@@ -3,9 +3,9 @@
 use std::future::Future;
 use std::time::Duration;
 
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use zke_consensus::AsyncRuntime;
 use zke_consensus::runtime::clock::Instant;
+use zke_sim_runtime::{SimInstant, SimRuntime};
 use zke_storage::DiskState;
 use zke_tree::Command;
 use zke_wire::SessionId;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use openraft_rt_sim::SimRuntime;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex, split};
 use zke_client::new_session;
 use zke_consensus::AsyncRuntime as _;
@@ -12,6 +11,7 @@ use zke_front::connection::client_origin::ClientOrigin;
 use zke_front::socket::serve;
 use zke_sim::commands;
 use zke_sim::world::{self, Process, World};
+use zke_sim_runtime::SimRuntime;
 use zke_test_client::raw::{get, set};
 use zke_wire::Request;
 

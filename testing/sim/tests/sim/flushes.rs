@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use zke_consensus::AsyncRuntime;
 use zke_sim::slow_disk::Flushes;
+use zke_sim_runtime::SimRuntime;
 use zke_storage::log::{LogDriver, LogOptions};
 use zke_storage::{Entry, Log, LogId, LogInline, Payload, SimDisk};
 

@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use zke_consensus::{AsyncRuntime, MemberStatus};
 use zke_sim::chronicle::Line;
 use zke_sim::commands::{SESSION, begin, create};
 use zke_sim::scenario::Scenario;
 use zke_sim::world::End;
 use zke_sim::{World, world};
+use zke_sim_runtime::SimRuntime;
 use zke_tree::Command;
 use zke_wire::SessionId;
 

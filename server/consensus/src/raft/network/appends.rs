@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::network::{NetStreamAppend, RPCOption};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use tokio::sync::OwnedMutexGuard;
 
@@ -27,7 +27,7 @@ pub(super) const RESULT_DEADLINE: Duration = Duration::from_secs(1);
 /// stopped. Otherwise a long entry on a slow network would be sent again forever.
 const BYTES_PER_MS_MIN: u64 = 256;
 
-type AppendResults<'s, R> = BoxStream<'s, Rpc<R, StreamAppendResult<TypeConfig<R>>>>;
+type AppendResults<'s, R> = BoxStream<'s, Rpc<R, AppendResult<TypeConfig<R>>>>;
 
 impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
     fn stream_append<'s, S>(
@@ -87,14 +87,14 @@ impl<R: AsyncRuntime> PeerClient<R> {
 
     /// Records the result of the request that was `sent` at this time. Logs once if the member lacks an entry that it has
     /// acknowledged.
-    pub(super) fn on_append_result(&self, sent: R::Instant, result: &StreamAppendResult<TypeConfig<R>>) {
+    pub(super) fn on_append_result(&self, sent: R::Instant, result: &AppendResult<TypeConfig<R>>) {
         let mut followers = self.followers.lock();
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
             followers.on_confirmed(self.target, sent, R::Instant::now());
         }
         match result {
             Ok(Some(matching)) => followers.on_acknowledged(self.target, matching.index),
-            Err(StreamAppendError::Conflict(missing)) if followers.on_missing(self.target, missing.index) => {
+            Err(AppendError::Conflict { log_id, .. }) if followers.on_missing(self.target, log_id.index) => {
                 tracing::warn!(
                     member = self.node.name,
                     "a member has lost writes that it acknowledged: sending them again. If it was not started from an \
@@ -152,8 +152,7 @@ struct AppendPipeline<'c, S, R: AsyncRuntime> {
     idle: OwnedMutexGuard<Option<Idle>>,
 }
 
-type NextResult<'c, R, S> =
-    Option<(Rpc<R, StreamAppendResult<TypeConfig<R>>>, Option<AppendPipeline<'c, S, R>>)>;
+type NextResult<'c, R, S> = Option<(Rpc<R, AppendResult<TypeConfig<R>>>, Option<AppendPipeline<'c, S, R>>)>;
 
 impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
     /// Sends the available requests and returns the next result. Also returns `self`, unless that was the last result

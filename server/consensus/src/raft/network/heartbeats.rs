@@ -9,7 +9,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::{AsyncRuntime, Instant as _};
 
 use super::appends::RESULT_DEADLINE;
@@ -27,7 +27,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(LEADER_LEASE_MS * 2 / 5)
 /// may have to wait for two flushes.
 const AGE_MAX: Duration = RESULT_DEADLINE.saturating_mul(2);
 
-type Answer<R> = Rpc<R, StreamAppendResult<TypeConfig<R>>>;
+type Answer<R> = Rpc<R, AppendResult<TypeConfig<R>>>;
 
 /// The stream for heartbeats. It stays open, because opening one costs many times more than a heartbeat.
 pub(super) struct Heartbeats<R: AsyncRuntime> {
@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
                 Ok(Ok(matching))
             }
             // openraft would take this as a conflict with the entry in `request`, and panic if there is none.
-            Err(StreamAppendError::Conflict(missing)) if request.prev_log_id != Some(missing) => {
+            Err(AppendError::Conflict { log_id, .. }) if request.prev_log_id != Some(log_id) => {
                 Err(closed::<R>())
             }
             // The member closes the stream after a refusal.

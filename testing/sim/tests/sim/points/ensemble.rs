@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use zke_consensus::{AsyncRuntime, Options};
 use zke_sim::World;
 use zke_sim::random::{self, Crowd, Outcome};
 use zke_sim::world::{End, Outage};
+use zke_sim_runtime::SimRuntime;
 use zke_storage::disk::{Fault, Point};
 use zke_tree::MemberId;
 
