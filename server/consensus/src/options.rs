@@ -124,9 +124,9 @@ impl Options {
             // `log_size.rs` decides when the log is purged.
             max_in_snapshot_log_to_keep: u64::MAX,
             api_channel_size: Some(4_096),
-            api_batch_capacity: 4_096,
+            api_batch_capacity: Some(4_096),
             // Entries are batched while an fdatasync is in progress. Waiting longer would only delay a single write.
-            api_batch_linger_ms: 0,
+            api_batch_linger_ms: Some(0),
             notification_channel_size: Some(65_536),
             state_machine_channel_size: Some(1_024),
             enable_unbounded_state_machine_buffer: Some(false),

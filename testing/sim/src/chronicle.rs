@@ -19,6 +19,8 @@ pub enum Line {
     Seen(Box<Event>),
     /// The first successful command of one of the [`kinds`](crate::kinds).
     FirstApplied(&'static str),
+    /// A broken rule that does not end the run, with the name of its check in front.
+    Finding(String),
 }
 
 /// The lines of one world.
@@ -50,6 +52,10 @@ impl Chronicle {
         self.lines.lock().push(line);
     }
 
+    pub(crate) fn find(&self, finding: String) {
+        self.lines.lock().push(Line::Finding(finding));
+    }
+
     pub fn saw(&self, event: Event) {
         self.lines.lock().push(Line::Seen(Box::new(event)));
     }
@@ -78,7 +84,7 @@ impl Chronicle {
 pub fn events(lines: &[Line]) -> impl Iterator<Item = Event> {
     lines.iter().filter_map(|line| match line {
         Line::Seen(event) => Some((**event).clone()),
-        Line::Note { .. } | Line::FirstApplied(_) => None,
+        Line::Note { .. } | Line::FirstApplied(_) | Line::Finding(_) => None,
     })
 }
 
@@ -88,6 +94,7 @@ impl fmt::Display for Line {
             Line::Note { at_us, what } => write!(f, "{} | {what}", at(*at_us)),
             Line::Seen(event) => show(event, f),
             Line::FirstApplied(kind) => write!(f, "             | the first {kind}"),
+            Line::Finding(finding) => write!(f, "             | {finding}"),
         }
     }
 }

@@ -109,7 +109,7 @@ pub fn judged<F: Future<Output = ()> + Send + 'static>(
 /// Converts a panic message into a finding. Messages of the harness already name their check. All others are assertions
 /// of a member.
 fn finding_of(said: &str) -> String {
-    const ORACLES: [&str; 8] = ["LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:"];
+    const ORACLES: [&str; 9] = ["EQ:", "LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:"];
     match said {
         said if ORACLES.iter().any(|oracle| said.starts_with(oracle)) => said.to_owned(),
         said => format!("ASSERTION: {said}"),
@@ -172,6 +172,7 @@ async fn story(world: World, shape: Shape, writers: Habit) {
     }
     world.note(format!("seed {}: {shape:?}", world.seed()));
     world.set_segment_bytes(shape.segment_bytes);
+    world.note_histories();
     world.start_members(shape.members).await;
     world.wait_all_serving(START_DEADLINE).await;
     ttl::begin(&world).await;
@@ -288,8 +289,11 @@ fn judge(seed: u64, lines: Vec<Line>) -> Outcome {
     };
     let limits = zke_check::Options { search_steps: SEARCH_STEPS, ..zke_check::Options::default() };
     let report = zke_check::check(&history, &limits);
-    let findings: Vec<String> =
-        report.findings.iter().map(|finding| format!("{}: {}", finding.oracle, finding.message)).collect();
+    let own = lines
+        .iter()
+        .find_map(|line| if let Line::Finding(first) = line { Some(first.clone()) } else { None });
+    let checked = report.findings.iter().map(|finding| format!("{}: {}", finding.oracle, finding.message));
+    let findings: Vec<String> = own.into_iter().chain(checked).collect();
     let undecided = if report.verdict() == Verdict::Undecided { "; UNDECIDED" } else { "" };
     let figures = &report.figures;
     let summary = format!(

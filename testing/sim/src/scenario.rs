@@ -5,6 +5,7 @@
 
 mod driver;
 mod follow;
+mod old_disks;
 mod rare_commands;
 mod subtree;
 
@@ -24,6 +25,8 @@ pub enum Scenario {
     Follow,
     /// The commands that no other scenario is certain to propose.
     RareCommands,
+    /// Disks that return to earlier copies.
+    OldDisks,
 }
 
 impl Scenario {
@@ -35,6 +38,7 @@ impl Scenario {
             Scenario::Subtree => subtree::run(seed),
             Scenario::Follow => follow::run(seed),
             Scenario::RareCommands => rare_commands::run(seed),
+            Scenario::OldDisks => old_disks::run(seed),
         }
     }
 }

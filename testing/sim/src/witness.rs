@@ -16,10 +16,22 @@ use crate::kinds;
 /// The size of the longest command that is recorded. Formatting longer ones would take most of the time of a run.
 const SHOWN_BYTES_MAX: usize = 4 << 10;
 
+/// Gets the number of a member, and a command that it applies.
+pub type OnApplied = Box<dyn Fn(usize, &Applied<'_>) + Send + Sync>;
+
+/// The settings that the witnesses of one world share.
+#[derive(Default)]
+pub struct Watch {
+    pub on_applied: Mutex<Option<OnApplied>>,
+    /// Whether a disk was copied. Members may then have different histories, which the checker must not compare.
+    pub has_old_disks: AtomicBool,
+}
+
 /// Records the commands that a member applies, and passes them on to the member's clients.
 pub struct Witness {
     pub member: usize,
     pub chronicle: Arc<Chronicle>,
+    pub watch: Arc<Watch>,
     pub hub: Arc<Hub>,
     /// Sessions with activity, in addition to those of connections.
     pub touched: Mutex<Vec<SessionId>>,
@@ -37,11 +49,17 @@ impl Observer for Witness {
         self.chronicle.note(format!("member {member} applied {who} {sequence} at {zxid}: {command}"));
         kinds::of(applied).into_iter().for_each(|kind| self.chronicle.applied(kind));
         self.chronicle.reached(zxid, state.digest());
+        if let Some(on_applied) = &*self.watch.on_applied.lock() {
+            on_applied(member, applied);
+        }
         self.hub.applied(state, applied, own);
     }
 
     fn entry_done(&self, state: &State, index: LogIndex) {
         self.hub.entry_done(state, index);
+        if self.watch.has_old_disks.load(Relaxed) {
+            return;
+        }
         self.chronicle.saw(Event::Member {
             at_us: self.chronicle.now_us(),
             member: format!("m{}", self.member),

@@ -16,6 +16,7 @@ use zke_front::options::Options as FrontOptions;
 use zke_sim_runtime::SimRuntime;
 use zke_storage::SimDisk;
 use zke_storage::disk::{Fault, Point};
+use zke_tree::Applied;
 use zke_wire::{Server, SessionId};
 
 use crate::chronicle::{Chronicle, Line};
@@ -24,7 +25,7 @@ use crate::network::SimNetwork;
 use crate::panics;
 use crate::process_time::{ProcessRuntime, ProcessTime};
 use crate::slow_disk::Flushes;
-use crate::witness::Witness;
+use crate::witness::{Watch, Witness};
 
 pub type Member = MemberHandle<ProcessRuntime>;
 
@@ -34,6 +35,8 @@ pub const SEGMENT_BYTES: u64 = 64 << 10;
 const STORY_MAX: Duration = Duration::from_secs(150);
 /// The time for which a first start waits for missing machines.
 pub const PATIENCE: Duration = Duration::from_secs(10);
+/// The time between two notes about the history of a member, as in the daemon.
+pub const NOTE_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub struct World {
@@ -44,6 +47,8 @@ struct Inner {
     seed: u64,
     network: SimNetwork,
     chronicle: Arc<Chronicle>,
+    watch: Arc<Watch>,
+    notes_histories: AtomicBool,
     front_options: Mutex<FrontOptions>,
     options: Options,
     segment_bytes: AtomicU64,
@@ -126,6 +131,8 @@ pub fn run_with<F: Future<Output = ()> + Send + 'static>(
             seed,
             network: SimNetwork::new(seed),
             chronicle: chronicle.clone(),
+            watch: Arc::default(),
+            notes_histories: AtomicBool::new(false),
             front_options: Mutex::new(entrance::options(options.session_timeout_ms_min)),
             options: Options { serve_at_once: true, ..options },
             segment_bytes: AtomicU64::new(SEGMENT_BYTES),
@@ -182,6 +189,17 @@ impl World {
 
     pub fn note(&self, what: impl Into<String>) {
         self.inner.chronicle.note(what);
+    }
+
+    /// Calls this function for each command that a running member applies. The entries that a member applies during its
+    /// start need not be committed, and are left out.
+    pub fn on_applied(&self, call: impl Fn(usize, &Applied<'_>) + Send + Sync + 'static) {
+        let world = self.clone();
+        *self.inner.watch.on_applied.lock() = Some(Box::new(move |member, applied| {
+            if world.process(member).is_some() {
+                call(member, applied);
+            }
+        }));
     }
 
     /// The process on a machine, if there is one.

@@ -317,7 +317,7 @@ pub fn decode_vote_request<R: AsyncRuntime>(
     own: RaftVote,
 ) -> Decoded<VoteRequest<TypeConfig<R>>> {
     let mut decoder = Decoder::new(bytes, "vote request");
-    let mut request = VoteRequest::new(decoder.vote()?, decoder.optional_log_id()?);
+    let mut request = VoteRequest::<TypeConfig<R>>::new(decoder.vote()?, decoder.optional_log_id()?);
     let follows_own = own.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
     request.leadership_transfer_from = (decoder.bool()? && follows_own).then_some(own);
     decoder.end()?;

@@ -119,6 +119,12 @@ impl SimDisk {
         self.state.lock().used_bytes()
     }
 
+    /// Whether the synced data of any file satisfies the condition.
+    pub fn any_synced(&self, holds: impl Fn(&[u8]) -> bool) -> bool {
+        let state = self.state.lock();
+        state.names.values().any(|&inode| holds(&state.inodes[inode].durable))
+    }
+
     /// Simulates bit rot: inverts the bits of `mask` in one byte, synced or not. Returns `false` if
     /// there is no such byte.
     pub fn flip(&self, name: &str, offset: usize, mask: u8) -> bool {

@@ -1,6 +1,7 @@
 //! The disks of the simulated machines, and their faults.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering::Relaxed;
 
 use zke_storage::disk::{Fault, Point};
 use zke_storage::{Disk, DiskFile, SimDisk};
@@ -9,7 +10,7 @@ use super::{End, Outage, World};
 use crate::slow_disk::Flushes;
 
 impl World {
-    pub(super) fn disk(&self, member: usize) -> SimDisk {
+    pub(crate) fn disk(&self, member: usize) -> SimDisk {
         self.inner.machines.lock()[member].disk.clone()
     }
 
@@ -84,7 +85,14 @@ impl World {
 
     /// Returns a copy of a machine's disk, like a snapshot of its volume.
     pub fn copy_disk(&self, member: usize) -> SimDisk {
-        self.disk(member).fork().crash()
+        self.copy_disk_after(member, End::PowerLoss)
+    }
+
+    /// Returns a machine's disk as it would be if its process ended in this way.
+    pub fn copy_disk_after(&self, member: usize, how: End) -> SimDisk {
+        self.inner.watch.has_old_disks.store(true, Relaxed);
+        let copy = self.disk(member).fork();
+        if how == End::PowerLoss { copy.crash() } else { copy.kill() }
     }
 
     /// Replaces the disk of a machine with a new, empty one.

@@ -17,7 +17,7 @@ use zke_sim_runtime::SimRuntime;
 use zke_storage::{Disk, SimDisk};
 use zke_tree::EnsembleId;
 
-use super::{End, Machine, Member, PATIENCE, Process, World, address};
+use super::{End, Machine, Member, NOTE_INTERVAL, PATIENCE, Process, World, address};
 use crate::entrance;
 use crate::network::SimTransport;
 use crate::process_time::ProcessTime;
@@ -49,6 +49,11 @@ impl World {
     /// Sets the segment size for the logs of all processes that start from now on.
     pub fn set_segment_bytes(&self, segment_bytes: u64) {
         self.inner.segment_bytes.store(segment_bytes, Relaxed);
+    }
+
+    /// Makes all processes that start from now on note how much of their log is committed, as the daemon does.
+    pub fn note_histories(&self) {
+        self.inner.notes_histories.store(true, Relaxed);
     }
 
     /// Changes the settings of client connections for all processes that start from now on.
@@ -189,6 +194,7 @@ impl World {
         let witness = Arc::new(Witness {
             member,
             chronicle,
+            watch: self.inner.watch.clone(),
             hub: hub.clone(),
             touched,
             has_installed_snapshot: false.into(),
@@ -222,9 +228,30 @@ impl World {
         self.inner.machines.lock()[member].process = Some(process.clone());
         let clients = process.clients.clone();
         SimRuntime::spawn(time.run(async move { clients.run().await }));
+        if self.inner.notes_histories.load(Relaxed) {
+            SimRuntime::spawn(time.run(self.clone().keep_noting(member, process.clone())));
+        }
         SimRuntime::spawn(self.clone().await_failure(member, process));
         self.note(format!("member {member} runs"));
         Ok(())
+    }
+
+    /// Notes the history of a member until its process ends, and checks that it reports no conflict without a cause.
+    async fn keep_noting(self, member: usize, process: Process) {
+        let (handle, mut noted) = (&process.clients.member, None);
+        while !process.clients.stop.is_cancelled() {
+            let status = handle.status();
+            if status.history_conflict && !self.inner.watch.has_old_disks.load(Relaxed) {
+                return self
+                    .chronicle()
+                    .find(format!("MODEL: member {member} reports a conflict without an old disk"));
+            }
+            if noted.replace(status.applied_index) != Some(status.applied_index) {
+                // The log reports a disk that has failed.
+                let _ = handle.record_history();
+            }
+            SimRuntime::sleep(NOTE_INTERVAL).await;
+        }
     }
 
     async fn await_failure(self, member: usize, process: Process) {
@@ -246,6 +273,9 @@ impl World {
         process.clients.hub.serve(false);
         process.clients.member.shutdown().await;
         if how == End::Stop {
+            if self.inner.notes_histories.load(Relaxed) {
+                let _ = process.clients.member.record_history();
+            }
             self.inner.network.unplug(member);
             self.reboot_disk(member, End::Kill);
         }
@@ -288,6 +318,7 @@ impl World {
 
     pub(super) async fn stop_all(&self) {
         self.inner.network.forget();
+        self.inner.watch.on_applied.lock().take();
         for member in 0..self.machines() {
             self.end(member, End::Stop).await;
         }

@@ -44,6 +44,11 @@ fn no_seed_breaks_a_rare_command() {
     run_all(Scenario::RareCommands, 1);
 }
 
+#[test]
+fn no_seed_breaks_the_rules_for_old_disks() {
+    run_all(Scenario::OldDisks, 10);
+}
+
 /// Runs the selected seeds. If they include the default ones, they must apply every kind of command of the scenario.
 fn run_all(scenario: Scenario, default_count: u64) {
     let seeds = seeds(default_count);
