@@ -15,8 +15,9 @@ use zke_storage::{Disk, HistoryNote, LogId, LogReader, StorageError};
 use zke_tree::Origin;
 
 use crate::member::Member;
-use crate::raft::log_store::{self, from_raft};
+use crate::raft::log_store;
 use crate::replica::Replica;
+use crate::types::stored::from_raft;
 use crate::types::{RaftEntry, RaftLogId, RaftVote};
 
 type Persist = Box<dyn Fn(&HistoryNote) -> Result<(), StorageError> + Send>;

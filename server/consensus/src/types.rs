@@ -4,6 +4,7 @@
 //! simulation on a single thread with a seed and virtual time. No other crate uses these types.
 
 pub(crate) mod codec;
+pub(crate) mod stored;
 
 use std::cmp::Ordering;
 use std::fmt;

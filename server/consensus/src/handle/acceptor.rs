@@ -22,7 +22,6 @@ use crate::link::serving::ServingState;
 use crate::member::SenderInfo;
 use crate::membership::probe::ProbeAnswer;
 use crate::membership::promises::Promises;
-use crate::raft::log_store::from_raft;
 use crate::runtime::flushes::Flushes;
 use crate::snapshots::continuity::LacksCommands;
 use crate::snapshots::transfer_frame::{Answer, Header};
@@ -30,6 +29,7 @@ use crate::snapshots::{Snapshots, transfer};
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
 use crate::transport::peer::{FrameStream, Hello, Refusal, StreamKind};
+use crate::types::stored::from_raft;
 use crate::types::{RaftEntry, RaftVote, TypeConfig, codec};
 
 /// Time limit for the caller to end its side of a stream after its only request.

@@ -20,7 +20,7 @@ use crate::membership::promises::Promises;
 use crate::options::Options;
 use crate::proposals::Proposals;
 use crate::raft::followers::Followers;
-use crate::raft::log_store::{LogStore, from_raft};
+use crate::raft::log_store::LogStore;
 use crate::raft::network::Network;
 use crate::raft::sole_member::SoleMember;
 use crate::raft::state_machine::StateMachine;
@@ -37,6 +37,7 @@ use crate::space::memory_budget::{MeasureMemory, Memory};
 use crate::space::{Limits, Space, volume_budget};
 use crate::transport::addresses::Addresses;
 use crate::transport::peer::Transport;
+use crate::types::stored::from_raft;
 use crate::types::{RaftLogId, codec, log_id};
 
 /// The threads that do blocking work.

@@ -10,17 +10,17 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use futures::{Stream, stream};
-use openraft::impls::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{AsyncRuntime, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 use zke_net::causes::chain;
-use zke_storage::{Done, Entry, LogDriver, LogId, LogReader, Payload, StorageError, Vote};
+use zke_storage::{Done, Entry, LogDriver, LogReader, StorageError, Vote};
 
 use crate::raft::placeholders::Placeholders;
 use crate::raft::sole_member::{self, SoleMember};
 use crate::runtime::flushes::Flushes;
-use crate::types::{self, RaftEntry, RaftLogId, RaftVote, TypeConfig, codec, log_id};
+use crate::types::stored::{from_raft, to_entry, to_raft, to_raft_entry};
+use crate::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 
 /// Maximum size of the entries in one replication request, except for a single larger entry. A request must
 /// be transferred well within a heartbeat interval on an ordinary network.
@@ -192,34 +192,6 @@ pub(crate) fn read<D: zke_storage::Disk>(
 ) -> io::Result<Vec<RaftEntry>> {
     let entries = reader.entries(range, bytes_max).map_err(io::Error::other)?;
     entries.into_iter().map(to_raft_entry).collect()
-}
-
-fn to_raft(id: LogId) -> RaftLogId {
-    log_id(id.term, id.index)
-}
-
-pub(crate) fn from_raft(id: RaftLogId) -> LogId {
-    LogId { term: codec::term_of(&id), index: id.index }
-}
-
-fn to_entry(entry: RaftEntry) -> Entry {
-    let payload = match entry.payload {
-        EntryPayload::Blank => Payload::Blank,
-        EntryPayload::Normal(proposal) => Payload::Proposal(proposal.0),
-        EntryPayload::Membership(membership) => Payload::Membership(codec::encode_membership(&membership)),
-    };
-    Entry { id: from_raft(entry.log_id), payload }
-}
-
-pub(crate) fn to_raft_entry(entry: Entry) -> io::Result<RaftEntry> {
-    let payload = match entry.payload {
-        Payload::Blank => EntryPayload::Blank,
-        Payload::Proposal(bytes) => EntryPayload::Normal(types::Payload(bytes)),
-        Payload::Membership(bytes) => {
-            EntryPayload::Membership(codec::decode_membership(bytes).map_err(io::Error::other)?)
-        }
-    };
-    Ok(RaftEntry { log_id: to_raft(entry.id), payload })
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend};
 use zke_tree::{Command, WriteOp};
 
-use crate::raft::log_store::to_raft_entry;
 use crate::raft::placeholders::is_placeholder;
 use crate::raft::sole_member::{self, SoleMember};
 use crate::replica::{Committed, Replica};
@@ -18,6 +17,7 @@ use crate::runtime::worker::Worker;
 use crate::snapshots::{RaftSnapshot, SnapshotHandle, Snapshots};
 use crate::space::is_full;
 use crate::space::log_room::LogRoom;
+use crate::types::stored::to_raft_entry;
 use crate::types::{RaftEntry, RaftLogId, RaftSnapshotMeta, RaftStoredMembership, TypeConfig};
 
 /// Maximum number of entries that the apply thread applies at a time. It limits how long a request for a
