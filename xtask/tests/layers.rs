@@ -21,7 +21,7 @@ const RULES: [(&str, Rules); 7] = [
     ("server/consensus/src/lib.rs", Rules {
         layers: &[
             "options proposals", "runtime", "lease types", "fault", "replica", "transport", "member space",
-            "admin_error snapshots", "raft", "core history", "elections membership", "leadership", "link log_size", "handle",
+            "admin_error history snapshots", "raft", "core", "elections membership", "leadership", "link log_size", "handle",
         ],
         exceptions: &[],
     }),

@@ -173,6 +173,12 @@ impl<R: AsyncRuntime> Core<R> {
         None
     }
 
+    /// Whether this member leads in `term` after this call, and has committed an entry of that term.
+    pub(crate) async fn is_confirmed(&self, term: u64) -> bool {
+        let Some(index) = self.barrier_index().await else { return false };
+        R::timeout(BARRIER_WAIT, self.replica.wait_applied(index)).await.is_ok() && self.leads(term)
+    }
+
     /// Whether a quorum has recently accepted this member as its leader.
     pub(crate) fn has_recent_quorum(&self) -> bool {
         self.quorum_confirmed().is_some_and(|at| at.elapsed() < Duration::from_millis(QUORUM_SILENCE_MS_MAX))

@@ -13,6 +13,7 @@ pub(crate) mod administration;
 pub(crate) mod capture;
 mod first_start;
 mod follow;
+mod histories;
 pub(crate) mod log_reading;
 pub(crate) mod restoration;
 pub(crate) mod service;
@@ -93,8 +94,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
         let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), sole_member);
         let leadership = Arc::new(leadership);
-        let serving =
-            Arc::new(ServingState::new(core.clone(), barriers.clone(), volume_watch.flushes.clone()));
+        let serving = Arc::new(ServingState::new(
+            core.clone(),
+            history.clone(),
+            barriers.clone(),
+            volume_watch.flushes.clone(),
+        ));
         if history.is_final() {
             serving.review();
         }
@@ -271,8 +276,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Captures the current state while clients continue to write. Only one capture runs at a time.
     pub async fn capture(&self) -> Result<Capture, AdminError> {
-        let Parts { archives, core, barriers, acceptor, .. } = &*self.parts;
-        archives.capture(core, barriers, &acceptor.history).await
+        self.parts.archives.capture(&self.parts).await
     }
 
     /// Notes on the disk how much of the log is committed, so that the next process can protect it from a leader with

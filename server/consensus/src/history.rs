@@ -1,54 +1,53 @@
-//! Finds out whether a leader lacks entries that this member knows to be committed.
+//! The committed history of this member, and its comparison with that of others.
 //!
-//! Raft rules that out, unless a disk loses what it has acknowledged: for example, a member starts from an older copy of
-//! its disk and helps to elect a leader. This member may then have the only copy of acknowledged writes. So each request
-//! of a leader is compared with the committed history before Raft gets it, because Raft would overwrite that history.
+//! Raft assumes that a disk keeps what it has acknowledged. Members that start from older copies of their disks can elect
+//! a leader that lacks committed entries, and another member may then have the only copy of acknowledged writes. One rule
+//! protects them: **a leader leads only members whose history it contains.** It compares the member's [`Outline`] with its
+//! log before it sends a request. If it lacks a part, then:
 //!
-//! A conflict is reported only if two committed entries or two elections contradict each other, which no failover can cause.
+//! - If a quorum still confirms it, there is a *conflict*. The member is isolated permanently, and keeps its disk.
+//! - If the member has a later vote, this is an ordinary deposed leader.
+//! - Otherwise there is a *dispute*. Both report it and can be backed up, until a quorum decides.
+//!
+//! Without an old disk, only the second case occurs: a leader has all entries that were committed up to its term.
+
+mod dispute;
+pub(crate) mod frames;
+pub(crate) mod outline;
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use zke_storage::{Disk, HistoryNote, LogId, LogReader, StorageError};
-use zke_tree::Origin;
+use zke_storage::{Disk, Entry, HistoryNote, LogId, Payload, StorageError};
+use zke_tree::{Origin, Proposal};
 
+use self::dispute::Dispute;
+use self::outline::{Log, Outline, Sample};
 use crate::member::Member;
-use crate::raft::log_store;
 use crate::replica::Replica;
-use crate::types::stored::from_raft;
-use crate::types::{RaftEntry, RaftLogId, RaftVote};
+use crate::runtime::clock::Clock;
+use crate::space::log_room::LogRoom;
+use crate::types::stored::{from_raft, to_raft_entry};
+
+/// Maximum number of commands in an outline, which makes it 100 kB long. There is one for each start of a member.
+const COMMANDS_MAX: usize = 4_096;
+/// Maximum size of the entries that are read at a time. Heartbeats may have to wait meanwhile.
+const READ_BYTES_MAX: usize = 4 << 20;
 
 type Persist = Box<dyn Fn(&HistoryNote) -> Result<(), StorageError> + Send>;
 
-/// What one request shows of a leader's log.
-pub(crate) struct LeaderLog<'a> {
-    pub vote: RaftVote,
-    pub committed: Option<RaftLogId>,
-    /// The entry before `entries`.
-    pub previous: Option<RaftLogId>,
-    pub entries: &'a [RaftEntry],
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// Raft may handle the request.
-    Compatible,
-    /// The request would overwrite committed entries, but the leader has not committed its own yet.
-    Undecided,
-    Conflict,
-}
-
-/// The committed history of this member.
 pub(crate) struct History {
     member: Arc<Member>,
     replica: Arc<Replica>,
+    log: Arc<LogRoom>,
+    clock: Arc<dyn Clock>,
     /// The note of the previous process. Until a leader answers, the replica has only the newest snapshot.
     noted: HistoryNote,
-    /// Returns the entry of the log at an index, unless it is purged or cannot be read.
-    entry_at: Box<dyn Fn(u64) -> Option<RaftEntry> + Send + Sync>,
     persist: Mutex<Persist>,
+    dispute: Mutex<Dispute>,
 }
 
 impl History {
@@ -56,29 +55,33 @@ impl History {
     /// every write that may have been acknowledged. Call this before Raft starts.
     pub(crate) fn open<D: Disk>(
         disk: D,
-        log: LogReader<D>,
+        log: Arc<LogRoom>,
         member: Arc<Member>,
         replica: Arc<Replica>,
+        clock: Arc<dyn Clock>,
     ) -> io::Result<History> {
         let id = member.id();
         let mut noted = HistoryNote::load(&disk, id).map_err(io::Error::other)?;
-        let read = move |index: u64| {
-            log_store::read(&log, index..index.saturating_add(1), usize::MAX).map(|mut found| found.pop())
-        };
         if noted.conflicts {
             member.isolate();
-            while let Some(entry) = read(replica.applied().0.map_or(0, |last| last.index + 1))? {
-                replica.apply(entry)?;
-            }
+            apply_whole_log(&log, &replica)?;
         } else if let Some(committed) = noted.committed
-            && read(committed.index)?.map(|entry| from_raft(entry.log_id)) != Some(committed)
+            && entry_at(&log, committed.index).map_err(io::Error::other)?.map(|entry| entry.id)
+                != Some(committed)
         {
             // The snapshot is newer than the note, or the log is older and has nothing to protect.
             noted = HistoryNote::default();
         }
         let persist: Persist = Box::new(move |note| note.save(&disk, id));
-        let entry_at = Box::new(move |index| read(index).ok().flatten());
-        Ok(History { member, replica, noted, entry_at, persist: Mutex::new(persist) })
+        Ok(History {
+            member,
+            replica,
+            log,
+            clock,
+            noted,
+            persist: Mutex::new(persist),
+            dispute: Mutex::default(),
+        })
     }
 
     /// Whether an earlier process found a conflict, so that the replica contains the whole log.
@@ -91,16 +94,92 @@ impl History {
         self.replica.last_applied().map(from_raft).max(self.noted.committed)
     }
 
-    pub(crate) fn compare(&self, own_vote: RaftVote, leader: &LeaderLog<'_>) -> Verdict {
-        judge(own_vote, self.committed(), &self.entry_at, leader)
+    pub(crate) fn outline(&self) -> Outline {
+        // The commands are read first, so that none of them is later than the committed entry.
+        let marks: Vec<_> = self.replica.summary().marks().collect();
+        let latest = self.noted.last_command.into_iter().chain(self.replica.last_command());
+        let commands = latest.chain(marks).take(COMMANDS_MAX).collect();
+        let committed = self.committed();
+        Outline {
+            incarnation: self.member.origin().incarnation,
+            committed: committed.map(|committed| committed.index),
+            samples: self.own_log().samples(committed),
+            commands,
+        }
     }
 
-    /// Returns commands that a snapshot up to `last` must contain. Its position alone does not show which entries it covers.
-    pub(crate) fn commands_before(&self, last: Option<RaftLogId>) -> Vec<(Origin, u64)> {
-        // The commands are read first, so that none of them is later than the committed entry.
-        let commands = self.replica.summary().marks().chain(self.noted.last_command).collect();
-        let is_later = last.map(|last| last.index) >= self.committed().map(|own| own.index);
-        if is_later { commands } else { Vec::new() }
+    /// Whether this member, which leads in `term`, has the history of another member.
+    pub(crate) fn contains(&self, term: u64, other: &Outline) -> bool {
+        self.own_log().contains(term, other, || self.has_commands(other))
+    }
+
+    fn own_log(&self) -> Log<impl Fn(u64) -> Option<Sample>> {
+        let sample_at = |index| entry_at(&self.log, index).ok().flatten().map(|entry| Sample::of(&entry));
+        // After a snapshot was installed, the log may still have uncommitted entries before it.
+        let is_superseded =
+            |applied: &LogId| sample_at(applied.index).is_none_or(|sample| sample.id != *applied);
+        let purged = self.replica.last_applied().map(from_raft).filter(is_superseded).max(self.log.purged());
+        let last = self.log.last().into_iter().chain(purged).map(|last| last.index).max();
+        Log { purged, end: last.map_or(0, |last| last + 1), sample_at }
+    }
+
+    /// Whether the state and the log have the commands of an outline. True if too much of the log is not applied yet.
+    fn has_commands(&self, other: &Outline) -> bool {
+        // The summary changes before the index does.
+        let unapplied =
+            self.replica.applied_index() + 1..other.committed.map_or(0, |index| index.saturating_add(1));
+        let mut logged = BTreeMap::<Origin, u64>::new();
+        if !unapplied.is_empty() {
+            let entries = self.log.entries(unapplied.clone(), READ_BYTES_MAX).unwrap_or_default();
+            if entries.len() as u64 != unapplied.end - unapplied.start {
+                return true;
+            }
+            for proposal in entries.into_iter().filter_map(proposal_of) {
+                let end = logged.entry(proposal.origin).or_default();
+                *end = (*end).max(proposal.first_sequence + proposal.commands.len() as u64);
+            }
+        }
+        let applied = self.replica.summary();
+        other.commands.iter().all(|(origin, sequence)| {
+            applied.has_command(*origin, *sequence) || logged.get(origin).is_some_and(|end| sequence < end)
+        })
+    }
+
+    /// Whether an entry with this id cannot be in one log with the committed ones.
+    pub(crate) fn excludes(&self, id: LogId) -> bool {
+        self.committed().is_some_and(|own| match id.term.cmp(&own.term) {
+            Ordering::Equal => false,
+            Ordering::Greater => id.index <= own.index,
+            Ordering::Less => id.index >= own.index,
+        })
+    }
+
+    /// Called when this member has met another history, and no quorum has decided between them.
+    pub(crate) fn on_dispute(&self) {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("silent-dispute") {
+            return;
+        }
+        self.dispute.lock().on_meeting(self.clock.boot_ms());
+    }
+
+    /// Called while this member follows a leader with a quorum.
+    pub(crate) fn end_dispute(&self) {
+        *self.dispute.lock() = Dispute::default();
+    }
+
+    pub(crate) fn is_disputed(&self) -> bool {
+        self.dispute.lock().has_lasted(self.clock.boot_ms())
+    }
+
+    /// Whether this member's replica contains its whole log.
+    pub(crate) fn is_applied(&self) -> bool {
+        self.log.last().is_none_or(|last| last.index <= self.replica.applied_index())
+    }
+
+    /// Applies this member's whole log to a replica that Raft does not use.
+    pub(crate) fn apply_to(&self, replica: &Replica) -> io::Result<()> {
+        apply_whole_log(&self.log, replica)
     }
 
     /// Writes the note for the next process. Blocks while the disk works.
@@ -115,99 +194,19 @@ impl History {
     }
 }
 
-/// Compares a leader's log with this member's, which is committed up to `committed`. `entry_at` is called only for
-/// entries that the leader repeats, and while it has committed only entries of earlier terms.
-fn judge(
-    own_vote: RaftVote,
-    committed: Option<LogId>,
-    entry_at: impl Fn(u64) -> Option<RaftEntry>,
-    leader: &LeaderLog<'_>,
-) -> Verdict {
-    let (elected, sender) = (own_vote.leader_id, leader.vote.leader_id);
-    if own_vote.committed && elected.term == sender.term && elected.voted_for != sender.voted_for {
-        return Verdict::Conflict;
-    }
-    let Some(own) = committed else { return Verdict::Compatible };
-    // After a snapshot was installed, the log may still have uncommitted entries before it.
-    let is_own_log = || entry_at(own.index).is_some_and(|entry| from_raft(entry.log_id) == own);
-    let contradicts = |id: &RaftLogId| match from_raft(*id).term.cmp(&own.term) {
-        Ordering::Equal => false,
-        Ordering::Greater => id.index <= own.index,
-        Ordering::Less => {
-            id.index >= own.index
-                || entry_at(id.index).is_some_and(|entry| entry.log_id != *id) && is_own_log()
-        }
-    };
-    // Members that have forgotten a term can use it again, so equal ids do not imply equal entries.
-    let repeated = leader.entries.iter().rfind(|entry| entry.log_id.index <= own.index);
-    let changed = repeated
-        .filter(|sent| entry_at(sent.log_id.index).is_some_and(|entry| entry != **sent) && is_own_log());
-    let ids = [leader.committed, leader.previous, repeated.map(|entry| entry.log_id)];
-    let differing = ids.into_iter().flatten().filter(contradicts).chain(changed.map(|entry| entry.log_id));
-    match differing.map(|id| id.index).min() {
-        Some(index) if leader.committed.is_some_and(|committed| index <= committed.index) => {
-            Verdict::Conflict
-        }
-        // Raft refuses a deposed leader itself, and tells it the newer term.
-        Some(_) if sender.term >= elected.term => Verdict::Undecided,
-        _ => Verdict::Compatible,
-    }
+fn entry_at(log: &LogRoom, index: u64) -> Result<Option<Entry>, StorageError> {
+    Ok(log.entries(index..index.saturating_add(1), usize::MAX)?.pop())
 }
 
-#[cfg(test)]
-mod tests {
-    use openraft::impls::EntryPayload;
+fn proposal_of(entry: Entry) -> Option<Proposal> {
+    // Apply reports an entry that cannot be decoded.
+    if let Payload::Proposal(encoded) = entry.payload { Proposal::decode(encoded).ok() } else { None }
+}
 
-    use super::Verdict::{Compatible, Conflict, Undecided};
-    use super::*;
-    use crate::types::{Payload, log_id};
-
-    /// Makes a log from words such as `2a`: the term of an entry, and its content.
-    fn log(words: &'static str) -> Vec<RaftEntry> {
-        let entry = |(index, word): (u64, &'static str)| RaftEntry {
-            log_id: log_id(word[..1].parse().unwrap(), index),
-            payload: EntryPayload::Normal(Payload(word.as_bytes().into())),
-        };
-        (0..).zip(words.split(' ')).map(entry).collect()
+fn apply_whole_log(log: &LogRoom, replica: &Replica) -> io::Result<()> {
+    let next = || replica.last_applied().map_or(0, |last| last.index + 1);
+    while let Some(entry) = entry_at(log, next()).map_err(io::Error::other)? {
+        replica.apply(to_raft_entry(entry)?)?;
     }
-
-    #[test]
-    fn only_committed_entries_and_elections_can_conflict() {
-        // The leader's term and id, its log, its committed index, and the first index that it sends.
-        let cases = [
-            ("the same leader", (3, 1), "1 1 3 3 3 3", 4, 1, Compatible),
-            ("a successor without the uncommitted entry", (4, 2), "1 1 3 3 4", 4, 4, Compatible),
-            ("a restarted successor", (4, 2), "1 1 3 3 4", 0, 1, Compatible),
-            ("a deposed leader", (2, 2), "1 1 2 2 2", 1, 3, Compatible),
-            ("another history that is not committed yet", (4, 2), "1 1 4", 1, 2, Undecided),
-            ("a shorter history", (4, 2), "1 1 4", 2, 3, Conflict),
-            ("a longer history", (4, 2), "1 1 4 4 4 4 4", 6, 2, Conflict),
-            ("a shorter history in an earlier term", (2, 2), "1 1 2", 2, 3, Conflict),
-            ("a longer history in an earlier term", (2, 2), "1 1 2 2 2 2", 5, 6, Conflict),
-            ("another leader in the same term", (3, 2), "1 1 3", 1, 3, Conflict),
-            ("other entries in the same term", (3, 1), "1 1 3 3x", 3, 2, Conflict),
-        ];
-        let own = log("1 1 3 3 3");
-        for (case, (term, id), words, committed, first, expected) in cases {
-            let entries = log(words);
-            let leader = LeaderLog {
-                vote: RaftVote::new_committed(term, id),
-                committed: Some(entries[committed].log_id),
-                previous: Some(entries[first - 1].log_id),
-                entries: &entries[first..],
-            };
-            let entry_at = |index: u64| own.get(index as usize).cloned();
-            let found =
-                judge(RaftVote::new_committed(3, 1), Some(LogId { term: 3, index: 3 }), entry_at, &leader);
-            assert_eq!(found, expected, "{case}");
-        }
-    }
-
-    #[test]
-    fn entries_that_a_snapshot_has_superseded_are_not_compared() {
-        let (stale, entries, vote) = (log("1 1 1"), log("1 2 2"), RaftVote::new_committed(3, 1));
-        let leader = LeaderLog { vote, committed: Some(log_id(2, 2)), previous: None, entries: &entries };
-        let entry_at = |index: u64| stale.get(index as usize).cloned();
-        assert_eq!(judge(vote, Some(LogId { term: 3, index: 9 }), entry_at, &leader), Compatible);
-    }
+    Ok(())
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use openraft_rt_tokio::TokioRuntime as Tokio;
 
 use crate::handle::survey::MemberReport;
+use crate::history::frames::{Answer as Outlined, Verdict};
 use crate::membership::founding::{Answer as Founding, FoundingRequest, Record};
 use crate::membership::probe::ProbeAnswer;
 use crate::snapshots::transfer_frame::{Answer, Header};
@@ -38,6 +39,8 @@ pub fn frames(bytes: &[u8]) {
     check_round_trip(&bytes, vote_request, codec::encode_vote_request);
     check_round_trip(&bytes, codec::decode_vote_response::<Tokio>, codec::encode_vote_response);
     check_round_trip(&bytes, codec::decode_transfer::<Tokio>, codec::encode_transfer);
+    check_round_trip(&bytes, Outlined::decode, Outlined::encode::<Tokio>);
+    check_round_trip(&bytes, Verdict::decode, Verdict::encode);
     check_round_trip(&bytes, Header::decode, Header::encode);
     check_round_trip(&bytes, Answer::decode, Answer::encode);
 }

@@ -116,8 +116,7 @@ impl Member {
     /// Handles another member's refusal of a stream, and retires this disk if the refusal says that its id is retired.
     /// A member that was down during its removal never receives the log entry about it.
     pub fn on_refusal(&self, error: &io::Error) {
-        let refusal = error.get_ref().and_then(|inner| inner.downcast_ref::<Refusal>());
-        if !matches!(refusal, Some(Refusal::Retired)) || self.is_retired() {
+        if !matches!(Refusal::of(error), Some(Refusal::Retired)) || self.is_retired() {
             return;
         }
         match self.retire() {

@@ -1,7 +1,7 @@
 //! Changes of the membership, and of the replicated state that administration needs.
 //!
 //! Each call first compares the current state with the expected one, and changes nothing if they differ. Voters change
-//! through joint configurations. A joint configuration that remains after a crash is finished before any other change.
+//! through a joint configuration, unless each old quorum overlaps each new one. A joint configuration that remains after a crash is finished before any other change.
 //!
 //! The folder has the founding of an ensemble, and its configuration.
 
@@ -137,8 +137,7 @@ impl<R: AsyncRuntime> Core<R> {
         self.change(ChangeMembers::RemoveNodes(leaving), *membership.log_id()).await
     }
 
-    /// Makes one change if the membership is the expected one, through a joint configuration if voters
-    /// change. Removed voters become learners.
+    /// Makes one change if the membership is the expected one. Removed voters become learners.
     pub(crate) async fn change(
         &self,
         members: ChangeMembers<u64, PeerNode>,

@@ -68,6 +68,16 @@ pub trait Observer: Send + Sync + 'static {
     fn expiring(&self, _session: SessionId, _reporter: Option<Origin>, _reporting: &[Origin]) {}
 }
 
+/// The observer of a replica that has no clients.
+pub(crate) struct NoopObserver;
+
+impl Observer for NoopObserver {
+    fn applied(&self, _: &State, _: &Applied<'_>, _: bool) {}
+    fn entry_done(&self, _: &State, _: LogIndex) {}
+    fn replaced(&self, _: &State) {}
+    fn drain_touched(&self, _: &mut Vec<SessionId>) {}
+}
+
 /// A committed entry. Its proposal is decoded once, on the first thread that needs it.
 pub struct Committed {
     entry: RaftEntry,

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 25] = [
+pub const MUTANTS: [&str; 32] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -59,6 +59,13 @@ pub const MUTANTS: [&str; 25] = [
     "own-epoch-while-following",
     "blank-not-archived",
     "uncommitted-archived",
+    "heartbeat-before-flush",
+    "uncompared-history",
+    "ids-alone-compared",
+    "unconfirmed-conflict",
+    "reported-vote-adopted",
+    "link-before-comparison",
+    "silent-dispute",
 ];
 
 /// Whether this mutant is enabled in this process.

@@ -13,7 +13,7 @@ pub(crate) mod subtree;
 pub(crate) mod transaction;
 mod undo;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
@@ -221,6 +221,11 @@ impl State {
     /// removed.
     pub fn marks(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.marks.iter()
+    }
+
+    /// For each member whose earlier marks were removed, the oldest incarnation that still has them.
+    pub fn oldest_incarnations(&self) -> &BTreeMap<MemberId, u64> {
+        self.marks.oldest_incarnations()
     }
 
     /// Whether writes may refer to the identities of their session. If not, each write must contain them.

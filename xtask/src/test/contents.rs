@@ -49,7 +49,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
             "e2e::ensemble::an_ensemble_serves_and_heals_without_its_operator",
         ],
     ),
-    (Upgrade, &["e2e::life::release::"]),
+    (Upgrade, &["e2e::life::release::", "released::mixed::"]),
     (OldUpgrade, &["e2e::life::release::an_ensemble_of_0_1_0"]),
     (Ensembles, &["e2e::operations::", "e2e::ensemble::", "e2e::pods::", "e2e::fields::"]),
     (Tasks, &["e2e::documents::", "cli::zke::", "e2e::backup::", "e2e::monitoring::"]),

@@ -49,6 +49,7 @@ pub const STAGES: [Long; 34] = [
         server/backups/src/encryption server/backups/src/manifest server/consensus/proto/ server/consensus/src/types
         server/consensus/src/transport server/consensus/src/handle/survey server/consensus/src/membership/probe
         server/consensus/src/membership/founding/frame server/consensus/src/snapshots/transfer_frame
+        server/consensus/src/history/frames server/consensus/src/history/outline server/consensus/src/raft/network
         server/consensus/src/leadership/apply_level server/admin/proto/ crds/ charts/zke-operator/files/ operator/api/src/
         operator/controller/src/pod operator/controller/src/ensemble/earlier_releases
         operator/controller/src/ensemble/plan/upgrade operator/controller/src/ensemble/reconcile/upgrade_backup
@@ -113,7 +114,8 @@ pub const STAGES: [Long; 34] = [
         testing/bench/src/ xtask/src/gaps"),
     long(PodBench, 12, "xtask/src/servers", "testing/bench/ xtask/src/bench"),
     long(Disks, 2, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install
-        server/consensus/src/history server/consensus/src/snapshots/continuity server/zkd/tests/archive/lost_writes
+        server/consensus/src/history server/consensus/src/handle/histories server/consensus/src/snapshots/continuity
+        server/zkd/tests/archive/lost_writes
         server/zkd/src/commands/directories server/zkd/src/commands/check server/zkd/tests/archive/sudo"),
     long(Hosts, 8, "server/ client/ cli/src/ testing/torture/src/network docs/tasks/", "packaging/ cli/tests/hosts
         server/zkd/src/process/readiness server/zkd/src/commands/directories server/zkd/src/commands/recover

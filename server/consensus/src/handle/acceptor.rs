@@ -10,13 +10,13 @@ use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{AsyncRuntime, Snapshot};
-use zke_net::causes::chain;
 use zke_tree::MemberId;
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
 
 use crate::core::Core;
-use crate::history::{History, LeaderLog, Verdict};
+use crate::history::History;
+use crate::history::outline::Outline;
 use crate::leadership::Leadership;
 use crate::link::serving::ServingState;
 use crate::member::SenderInfo;
@@ -28,12 +28,9 @@ use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Snapshots, transfer};
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
-use crate::transport::peer::{FrameStream, Hello, Refusal, StreamKind};
-use crate::types::stored::from_raft;
-use crate::types::{RaftEntry, RaftVote, TypeConfig, codec};
+use crate::transport::peer::{END_DEADLINE, FrameStream, Hello, Refusal, StreamKind};
+use crate::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, codec};
 
-/// Time limit for the caller to end its side of a stream after its only request.
-const END_DEADLINE: Duration = Duration::from_secs(1);
 /// Interval between attempts to append a leader's entries while the log has no room for them.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of checks for room in the log: one second. The wait is limited because the leader cannot purge
@@ -47,7 +44,7 @@ const QUEUED_BYTES_MAX: usize = 512 << 10;
 pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) leadership: Arc<Leadership<R>>,
-    pub(crate) history: History,
+    pub(crate) history: Arc<History>,
     pub(crate) serving: Arc<ServingState<R>>,
     pub(crate) promises: Arc<Promises>,
     pub(crate) snapshots: Arc<Snapshots>,
@@ -94,7 +91,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             }
             StreamKind::Probe => self.serve_probe(&hello, stream).await,
             StreamKind::Survey => {
-                answer_and_end::<R>(stream, self.report().encode()).await;
+                stream.send_last::<R>(self.report().encode()).await;
                 Ok(())
             }
         };
@@ -128,6 +125,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
         while let Some(result) = results.next().await {
             let result = result.map_err(io::Error::other)?;
             let earlier = earlier_appends.lock().pop_front().filter(|_| result.is_ok());
+            #[cfg(feature = "fault")]
+            let earlier = earlier.filter(|_| !is_on("heartbeat-before-flush"));
             self.flushes.wait_durable(earlier.unwrap_or(0)).await;
             if outgoing.send(codec::encode_append_result(&result)).await.is_err() {
                 break;
@@ -148,7 +147,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let bytes = frame.len() as u64;
         let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
         match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
-            Ok(request) if !self.may_follow(&log_of(&request)) => {
+            Ok(request) if !self.may_follow(request.vote, request.leader_commit, ids_of(&request)) => {
                 tracing::debug!("closing a replication stream: its leader has another history");
             }
             Ok(request) if self.wait_log_room(&request.entries, bytes).await => return Some(request),
@@ -156,39 +155,6 @@ impl<R: AsyncRuntime> Acceptor<R> {
             Err(error) => tracing::warn!(%error, "closing a replication stream: a request is invalid"),
         }
         None
-    }
-
-    /// Whether Raft may handle a request of this leader.
-    fn may_follow(&self, leader: &LeaderLog<'_>) -> bool {
-        let own_vote = self.core.raft.server_metrics().borrow_watched().vote;
-        let verdict = self.history.compare(own_vote, leader);
-        if verdict == Verdict::Conflict {
-            self.on_conflict(leader);
-        }
-        verdict == Verdict::Compatible && !self.core.member.is_isolated()
-    }
-
-    /// Stops serving, and restarts the process as an isolated member.
-    fn on_conflict(&self, leader: &LeaderLog<'_>) {
-        // Both sides can find the conflict. The side with a quorum continues.
-        let followed = self.core.raft.server_metrics().borrow_watched().vote;
-        if self.core.member.is_isolated() || self.serving.has_quorum() && followed != leader.vote {
-            return;
-        }
-        tracing::error!(
-            own = ?self.history.committed(),
-            of_leader = ?leader.committed.map(from_raft),
-            "the leader lacks committed entries, probably because a member was started from an older copy of its disk"
-        );
-        self.core.member.isolate();
-        self.serving.review();
-        match self.history.record() {
-            Ok(()) => self.core.restart.notify_one(),
-            Err(error) => tracing::error!(
-                error = chain(&error),
-                "cannot record the conflict, so a backup is not possible: copy the data directory"
-            ),
-        }
     }
 
     /// Waits for room in the log for `entries`, which have `bytes`. Returns `false` if there is none in time.
@@ -207,7 +173,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     async fn serve_call(&self, kind: StreamKind, from: MemberId, mut stream: FrameStream) -> io::Result<()> {
         let Some(request) = stream.incoming.recv().await else { return Ok(()) };
-        let own_vote = self.core.raft.server_metrics().borrow_watched().vote;
+        let own_vote = self.vote();
         let answer = match kind {
             StreamKind::Vote => {
                 let request = codec::decode_vote_request(request, own_vote).map_err(io::Error::other)?;
@@ -217,6 +183,9 @@ impl<R: AsyncRuntime> Acceptor<R> {
             StreamKind::PreVote => {
                 let request = codec::decode_vote_request(request, own_vote).map_err(io::Error::other)?;
                 expect_own(&request.vote, from)?;
+                if request.vote.committed {
+                    return self.serve_comparison(stream).await;
+                }
                 codec::encode_vote_response(
                     &self.core.raft.pre_vote(request).await.map_err(io::Error::other)?,
                 )
@@ -229,7 +198,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
                 codec::encode_transfer_response(&response)
             }
         };
-        answer_and_end::<R>(stream, answer).await;
+        stream.send_last::<R>(answer).await;
         Ok(())
     }
 
@@ -237,29 +206,30 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let Some(header) = transfer::in_time::<R, _>(stream.incoming.recv()).await? else { return Ok(()) };
         let header = Header::decode(header).map_err(io::Error::other)?;
         expect_own(&header.vote, from)?;
-        let leader =
-            LeaderLog { vote: header.vote, committed: header.meta.last_log_id, previous: None, entries: &[] };
-        if !self.may_follow(&leader) {
+        let last = header.meta.last_log_id;
+        if !self.may_follow(header.vote, last, std::iter::empty()) {
             return Err(Refusal::HistoryConflict.into());
         }
         let own_vote = self.core.raft.metrics().borrow_watched().vote;
         if own_vote > header.vote {
             // Raft would also refuse the snapshot, but only after the transfer. A former leader must not delay the
             // current one.
-            answer_and_end::<R>(stream, Answer::Done { vote: own_vote }.encode()).await;
+            stream.send_last::<R>(Answer::Done { vote: own_vote }.encode()).await;
             return Ok(());
         }
-        let commands = self.history.commands_before(leader.committed);
+        // Its position alone does not show which entries a snapshot covers.
+        let Outline { committed, commands, .. } = self.history.outline();
+        let commands = if last.map(|last| last.index) >= committed { commands } else { Vec::new() };
         let received = transfer::receive::<R>(&self.snapshots, &mut stream, &header, commands).await;
         if received.as_ref().is_err_and(LacksCommands::caused) {
-            self.on_conflict(&leader);
+            self.on_contradiction(header.vote);
         }
         let snapshot = received?;
         let install =
             self.core.raft.install_full_snapshot(header.vote, Snapshot { meta: header.meta, snapshot });
         let response =
             transfer::working::<R, _>(&stream.outgoing, install).await.map_err(io::Error::other)?;
-        answer_and_end::<R>(stream, Answer::Done { vote: response.vote }.encode()).await;
+        stream.send_last::<R>(Answer::Done { vote: response.vote }.encode()).await;
         Ok(())
     }
 
@@ -269,12 +239,12 @@ impl<R: AsyncRuntime> Acceptor<R> {
             if let Some(request) = request.filter(|request| !request.is_empty()) {
                 self.leadership.report_namesake(hello);
                 let answer = self.promises.answer_question(&self.core, request, hello)?;
-                answer_and_end::<R>(stream, answer).await;
+                stream.send_last::<R>(answer).await;
                 return Ok(());
             }
         }
         let identity = self.core.member.identity();
-        answer_and_end::<R>(stream, ProbeAnswer::of(&identity, self.core.member.name()).encode()).await;
+        stream.send_last::<R>(ProbeAnswer::of(&identity, self.core.member.name()).encode()).await;
         if self.core.member.may_rejoin(hello) {
             tracing::warn!(
                 "this server was removed and added again: restarting empty; the old data is kept in set-aside-*"
@@ -286,22 +256,12 @@ impl<R: AsyncRuntime> Acceptor<R> {
     }
 }
 
-fn log_of<R: AsyncRuntime>(request: &AppendEntriesRequest<TypeConfig<R>>) -> LeaderLog<'_> {
-    let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
-    LeaderLog { vote: *vote, committed: *leader_commit, previous: *prev_log_id, entries }
+fn ids_of<R: AsyncRuntime>(request: &AppendEntriesRequest<TypeConfig<R>>) -> impl Iterator<Item = RaftLogId> {
+    let ends = [request.entries.first(), request.entries.last()].into_iter().flatten();
+    request.prev_log_id.into_iter().chain(ends.map(|entry| entry.log_id))
 }
 
 /// Checks that the vote is the sender's own: a member may request votes and lead only in its own name.
 fn expect_own(vote: &RaftVote, from: MemberId) -> io::Result<()> {
     if vote.leader_id.voted_for == from.0 { Ok(()) } else { Err(Refusal::WrongName.into()) }
-}
-
-/// Sends the only answer of a stream, and keeps the stream until the caller has ended its side. A stream that
-/// is dropped earlier is reset, and the reset can arrive before the answer.
-async fn answer_and_end<R: AsyncRuntime>(stream: FrameStream, answer: Bytes) {
-    let FrameStream { outgoing, mut incoming } = stream;
-    // If sending fails, the caller has already timed out.
-    let _ = outgoing.send(answer).await;
-    drop(outgoing);
-    let _ = R::timeout(END_DEADLINE, async { while incoming.recv().await.is_some() {} }).await;
 }

@@ -5,7 +5,7 @@
 //! slow reader therefore neither holds back memory for changed nodes nor delays a snapshot that Raft needs,
 //! and nothing remains if the reader disconnects.
 //!
-//! A member whose history conflicts with the leader's has no barrier: its archive contains its own history.
+//! A member whose history conflicts with another one has no barrier: its archive contains its whole log.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -13,13 +13,16 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
+use zke_tree::{EnsembleId, LogIndex, MemberId, State, Term};
 use zke_wire::Zxid;
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::core::Core;
+use crate::handle::Parts;
 use crate::history::History;
-use crate::link::barriers::Barriers;
+use crate::proposals::Proposals;
+use crate::replica::age_clock::AgeClock;
+use crate::replica::{NoopObserver, Replica};
 use crate::snapshots::Snapshots;
 
 /// Time limit for the read barrier: longer than an election.
@@ -94,17 +97,15 @@ impl Archives {
     }
 
     /// See [`crate::MemberHandle::capture`].
-    pub(crate) async fn capture<R: AsyncRuntime>(
-        &self,
-        core: &Core<R>,
-        barriers: &Barriers,
-        history: &History,
-    ) -> Result<Capture, AdminError> {
+    pub(crate) async fn capture<R: AsyncRuntime>(&self, parts: &Parts<R>) -> Result<Capture, AdminError> {
+        let (Parts { core, barriers, serving, .. }, history) = (parts, &parts.acceptor.history);
         let identity = core.member.identity();
         let ensemble = identity.ensemble.filter(|_| !core.member.is_retired());
         let ensemble = ensemble.ok_or_else(|| precondition("this disk does not belong to an ensemble"))?;
         let turn = self.turn()?;
-        if !history.is_final() {
+        let is_disputed = || serving.latest().get().is_disputed();
+        let needs_copy = is_disputed() && !history.is_applied();
+        if !history.is_final() && !is_disputed() {
             let barrier = R::timeout(BARRIER_DEADLINE, barriers.ask()).await;
             let index = barrier.map_err(|_| AdminError::NotCurrent)?.map_err(failed)?;
             let applied = R::timeout(CATCH_UP_DEADLINE, core.replica.wait_applied(index)).await;
@@ -115,9 +116,24 @@ impl Archives {
                 "this ensemble follows ZooKeeper, so back up ZooKeeper until the take-over",
             ));
         }
-        let replica = core.replica.clone();
-        let (captured, turn) =
-            self.run(turn, move |snapshots| snapshots.capture(&replica).map_err(failed)).await?;
+        let tree_bytes = core.replica.summary().size().memory_bytes;
+        if needs_copy
+            && parts.space.limits().memory_bytes_max.is_some_and(|bytes_max| 2 * tree_bytes > bytes_max)
+        {
+            return Err(precondition(
+                "without a leader, a backup needs memory for a second tree: double the memory limit of this member, or \
+                 copy its data directory",
+            ));
+        }
+        let (shared, history) = (core.clone(), history.clone());
+        let job = move |snapshots: &Snapshots| match needs_copy {
+            true => snapshots.capture(&copy_with_whole_log(&shared, snapshots, &history)?),
+            false => snapshots.capture(&shared.replica),
+        };
+        let (captured, turn) = self.run(turn, move |snapshots| job(snapshots).map_err(failed)).await?;
+        if needs_copy && !is_disputed() {
+            return Err(precondition("a leader was elected while the log was read: repeat the backup"));
+        }
         Ok(Capture {
             ensemble,
             member: identity.member,
@@ -131,6 +147,20 @@ impl Archives {
             _turn: turn,
         })
     }
+}
+
+/// Builds a second replica from the disk. The member's own must not get entries that a leader may still replace.
+fn copy_with_whole_log<R: AsyncRuntime>(
+    core: &Core<R>,
+    snapshots: &Snapshots,
+    history: &History,
+) -> io::Result<Replica> {
+    let (state, applied) = snapshots.load_newest()?.unwrap_or_else(|| (State::new(), Default::default()));
+    let (origin, age) = (core.member.origin(), AgeClock::new(core.clock.clone()));
+    let (level, proposals) = (core.options.newest_apply_level, Arc::new(Proposals::new(origin)));
+    let replica = Replica::new(state, applied, origin, level, age, proposals, Arc::new(NoopObserver));
+    history.apply_to(&replica)?;
+    Ok(replica)
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ pub(crate) struct MemberParts<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) addresses: Arc<Addresses<R>>,
     pub(crate) promises: Promises,
-    pub(crate) history: History,
+    pub(crate) history: Arc<History>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) sole_member: Arc<SoleMember>,
     pub(crate) volume_watch: VolumeWatch,
@@ -156,10 +156,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let mut log = without_conflict(log, replica.applied().0)?;
     let id = origin.member.0;
     raise_vote(&mut log, replica.applied().0, id)?;
-    let history =
-        History::open(disk.clone(), log.reader(), member.clone(), replica.clone()).map_err(unreadable)?;
     let flushes = Arc::new(Flushes::new(setup.clock.clone()));
     let snapshot_after_bytes_max = options.snapshot_log_bytes.unwrap_or(u64::MAX);
+    let history_disk = disk.clone();
     let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
     let volume_watch = VolumeWatch {
         space: Arc::new(Space::new(Limits::of(volumes.shares()?, memory, tree))),
@@ -170,18 +169,23 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         flushes: flushes.clone(),
     };
     let log_room = volume_watch.log_room.clone();
+    let history =
+        History::open(history_disk, log_room.clone(), member.clone(), replica.clone(), setup.clock.clone());
+    let history = Arc::new(history.map_err(unreadable)?);
     let snapshots = Arc::new(
         snapshots.paced(options.cpu_limit_cores.map(|cores| SnapshotPace::new(cores, log_room.clone()))),
     );
     let repair = SnapshotRepair::new(snapshots.clone(), replica.clone());
     let network = Network::new(
         member.clone(),
+        history.clone(),
         addresses.clone(),
         followers.clone(),
         log_room.clone(),
         repair,
         buffer_bytes,
     );
+    let confirm = network.confirm();
     let state_machine =
         StateMachine::new(replica.clone(), snapshots.clone(), apply, sole_member.clone(), log_room);
     let reader = log.reader();
@@ -200,6 +204,14 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
     let core = Arc::new(Core::new(raft, member, replica, proposals, followers, setup.clock, options));
+    // Raft owns the network, so a strong reference would keep the core alive forever.
+    let weak = Arc::downgrade(&core);
+    confirm.get_or_init(|| {
+        Box::new(move |term| {
+            let core = weak.upgrade();
+            Box::pin(async move { if let Some(core) = core { core.is_confirmed(term).await } else { false } })
+        })
+    });
     Ok(MemberParts { core, addresses, promises, history, snapshots, sole_member, volume_watch, is_full })
 }
 
@@ -311,7 +323,8 @@ mod tests {
 
     use super::*;
     use crate::handle::MemberHandle;
-    use crate::raft::log_store::suite::{NoopObserver, blank_replica};
+    use crate::raft::log_store::suite::blank_replica;
+    use crate::replica::NoopObserver;
     use crate::runtime::clock::SystemClock;
     use crate::transport::peer::{FrameStream, Hello};
     use crate::types::{PeerNode, RaftEntry, RaftMembership};

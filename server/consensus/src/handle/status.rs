@@ -70,7 +70,8 @@ pub struct MemberStatus {
     pub disagreements: u64,
     /// How often another member had lost acknowledged entries while this member led.
     pub log_reversions: u64,
-    /// Whether the committed history on this disk conflicts with that of a leader.
+    /// Whether the committed history on this disk conflicts with that of a leader, or of another member while there is no
+    /// quorum.
     pub history_conflict: bool,
 }
 
@@ -141,7 +142,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             growth_refused: space.refused(),
             disagreements: leadership.disagreements(),
             log_reversions,
-            history_conflict: core.member.is_isolated(),
+            history_conflict: core.member.is_isolated() || serving.latest().get().is_disputed(),
         }
     }
 

@@ -26,6 +26,9 @@ use crate::transport::peer::FrameStream;
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.
 const QUORUM_PAUSE: Duration = Duration::from_millis(50);
+/// The time between two checks whether a member's history was compared, and the time after which its link is closed.
+const ADMISSION_POLL: Duration = Duration::from_millis(2);
+const ADMISSION_WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of barriers in progress for one link. A member asks again only after it was answered, so there is
 /// usually one.
 const BARRIERS_OPEN_MAX: usize = 16;
@@ -57,6 +60,9 @@ impl<R: AsyncRuntime> Leadership<R> {
         stream: FrameStream,
     ) -> io::Result<()> {
         let Some(term) = self.wait_begun().await else { return Ok(()) };
+        if !self.wait_admitted(origin, term).await {
+            return Ok(());
+        }
         let mark = self.core.replica.summary().mark(origin);
         let next_sequence = self.in_term(term, |state| {
             state.links.entry(origin).or_default().push(stream.outgoing.clone());
@@ -177,6 +183,25 @@ impl<R: AsyncRuntime> Leadership<R> {
             // Poll with a timeout: there is no notification if leadership ends before `begin` is called.
             let _ = R::timeout(LEADING_REVIEW, changed).await;
         }
+    }
+
+    /// Waits until this leader has found the history of a process in its own. A restarted member links to the leader of
+    /// its stored vote at once, and with a lease it would serve whatever its disk has.
+    async fn wait_admitted(&self, origin: Origin, term: u64) -> bool {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("link-before-comparison")
+            || zke_tree::fault::is_on("proposal-from-a-stranger")
+        {
+            return true;
+        }
+        let admitted = async {
+            while origin != self.core.member.origin()
+                && !self.core.followers.lock().has_admitted(origin, term)
+            {
+                R::sleep(ADMISSION_POLL).await;
+            }
+        };
+        R::timeout(ADMISSION_WAIT, admitted).await.is_ok()
     }
 
     fn has_member(&self, member: MemberId) -> bool {

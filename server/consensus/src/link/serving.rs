@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use zke_tree::{EnsembleId, LogIndex};
 
 use crate::core::Core;
+use crate::history::History;
 use crate::leadership::monitors::flush_watch::HANG_MS_MAX;
 use crate::lease::ServingLease;
 use crate::link::barriers::Barriers;
@@ -35,6 +36,10 @@ impl Serving {
     pub fn is_ready(self) -> bool {
         matches!(self, Serving::Yes | Serving::No(NotServing::Following))
     }
+
+    pub(crate) fn is_disputed(self) -> bool {
+        self == Serving::No(NotServing::HistoryDisputed)
+    }
 }
 
 /// The reason why a member does not accept clients. If there are several, the first one in this order.
@@ -46,6 +51,12 @@ pub enum NotServing {
          docs/tasks/lost-writes.md describes"
     )]
     HistoryConflict,
+    #[error(
+        "another member has a different history, and no majority follows this one: start all members. If none is left to \
+         start, keep the disk, and save its data with `zkd backup --lost-writes` or with a ZkBackup, as \
+         docs/tasks/lost-writes.md describes"
+    )]
+    HistoryDisputed,
     #[error(
         "this volume has the data from before a restore or a recovery, so it serves no clients: see the conditions of the \
          ZkEnsemble"
@@ -81,6 +92,7 @@ pub enum NotServing {
 /// The state that decides whether this member may serve clients.
 pub(crate) struct ServingState<R: AsyncRuntime> {
     core: Arc<Core<R>>,
+    history: Arc<History>,
     barriers: Arc<Barriers>,
     flushes: Arc<Flushes>,
     lease: ServingLease,
@@ -99,9 +111,15 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> ServingState<R> {
-    pub(crate) fn new(core: Arc<Core<R>>, barriers: Arc<Barriers>, flushes: Arc<Flushes>) -> ServingState<R> {
+    pub(crate) fn new(
+        core: Arc<Core<R>>,
+        history: Arc<History>,
+        barriers: Arc<Barriers>,
+        flushes: Arc<Flushes>,
+    ) -> ServingState<R> {
         ServingState {
             core,
+            history,
             barriers,
             flushes,
             lease: ServingLease::default(),
@@ -148,6 +166,11 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
         if identity.ensemble.is_none() {
             return Some(NotServing::Blank);
+        }
+        if self.has_quorum() {
+            self.history.end_dispute();
+        } else if self.history.is_disputed() && !self.core.is_its_own_quorum() {
+            return Some(NotServing::HistoryDisputed);
         }
         if !self.core.replica.summary().serving {
             return Some(NotServing::NotYet);
@@ -227,7 +250,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
         match now {
             Serving::Yes => tracing::info!("serving clients"),
-            Serving::No(reason @ NotServing::HistoryConflict) => {
+            Serving::No(reason @ (NotServing::HistoryConflict | NotServing::HistoryDisputed)) => {
                 tracing::error!(%reason, "not serving clients")
             }
             Serving::No(reason) => tracing::info!(%reason, "not serving clients"),

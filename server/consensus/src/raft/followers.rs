@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-use zke_tree::MemberId;
+use zke_tree::{MemberId, Origin};
 
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::clock::to_ms;
@@ -25,6 +25,9 @@ pub(crate) struct Followers<I> {
 }
 
 struct Follower<I> {
+    /// The term in which this leader last contained the history of the member, and the process that showed it. A member
+    /// of an earlier release names no process.
+    admitted: Option<(u64, Option<u64>)>,
     acknowledged: Option<u64>,
     /// When the newest request was sent that the member has answered without naming a later leader.
     confirmed: Option<I>,
@@ -43,6 +46,20 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
     /// Forgets the entries that a member has acknowledged, because another leader may have replaced them.
     pub(crate) fn forget_entries(&mut self, member: MemberId) {
         self.get(member).acknowledged = None;
+    }
+
+    pub(crate) fn admit(&mut self, member: MemberId, term: u64, incarnation: Option<u64>) {
+        let admitted = &mut self.get(member).admitted;
+        // A comparison can outlast its term.
+        if admitted.is_none_or(|(before, _)| before <= term) {
+            *admitted = Some((term, incarnation));
+        }
+    }
+
+    /// Whether the leader of `term` contains the history of this process.
+    pub(crate) fn has_admitted(&self, origin: Origin, term: u64) -> bool {
+        let admitted = self.members.get(&origin.member).and_then(|follower| follower.admitted);
+        admitted == Some((term, Some(origin.incarnation))) || admitted == Some((term, None))
     }
 
     /// Records that a member still accepted this leader after `sent`.
@@ -124,6 +141,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
 
     fn get(&mut self, member: MemberId) -> &mut Follower<I> {
         let unknown = Follower {
+            admitted: None,
             acknowledged: None,
             confirmed: None,
             near: None,

@@ -185,7 +185,7 @@ fn indexes(range: impl RangeBounds<u64>) -> Range<u64> {
     start..end
 }
 
-pub(crate) fn read<D: zke_storage::Disk>(
+fn read<D: zke_storage::Disk>(
     reader: &LogReader<D>,
     range: Range<u64>,
     bytes_max: usize,

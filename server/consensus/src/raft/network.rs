@@ -1,11 +1,13 @@
 //! Sends the messages of openraft to other members, over a [`Transport`].
 
 mod appends;
+pub(crate) mod comparison;
 mod heartbeats;
+mod reported_votes;
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, iter};
 
@@ -21,7 +23,9 @@ use zke_net::causes::chain;
 use zke_tree::MemberId;
 
 use self::appends::Idle;
+use self::comparison::Confirm;
 use self::heartbeats::Heartbeats;
+use crate::history::History;
 use crate::member::Member;
 use crate::raft::message_batching::SharedFollowers;
 use crate::runtime::detach;
@@ -30,7 +34,7 @@ use crate::snapshots::transfer_frame::Header;
 use crate::snapshots::{SnapshotHandle, transfer};
 use crate::space::log_room::LogRoom;
 use crate::transport::addresses::Addresses;
-use crate::transport::peer::{self, FrameStream, Hello, StreamKind, Transport as _};
+use crate::transport::peer::{self, FrameStream, Hello, Refusal, StreamKind, Transport as _};
 use crate::types::{CommittedLeaderId, PeerNode, RaftMembership, RaftVote, TypeConfig, codec};
 
 type Rpc<R, T> = Result<T, RPCError<TypeConfig<R>>>;
@@ -50,6 +54,8 @@ const CALL_DEADLINE: Duration = Duration::from_millis(2_500);
 /// Makes one [`PeerClient`] for each other member.
 pub struct Network<R: AsyncRuntime> {
     member: Arc<Member>,
+    history: Arc<History>,
+    confirm: Arc<Confirm>,
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
@@ -61,6 +67,7 @@ pub struct Network<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Network<R> {
     pub(crate) fn new(
         member: Arc<Member>,
+        history: Arc<History>,
         addresses: Arc<Addresses<R>>,
         followers: SharedFollowers<R>,
         log_room: Arc<LogRoom>,
@@ -69,6 +76,8 @@ impl<R: AsyncRuntime> Network<R> {
     ) -> Network<R> {
         Network {
             member,
+            history,
+            confirm: Arc::default(),
             addresses,
             unreachable_members: Arc::default(),
             followers,
@@ -76,6 +85,10 @@ impl<R: AsyncRuntime> Network<R> {
             repair: Arc::new(repair),
             window_bytes,
         }
+    }
+
+    pub(crate) fn confirm(&self) -> Arc<Confirm> {
+        self.confirm.clone()
     }
 }
 
@@ -87,6 +100,8 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
         self.followers.lock().forget_entries(MemberId(target));
         PeerClient {
             member: self.member.clone(),
+            history: self.history.clone(),
+            confirm: self.confirm.clone(),
             addresses: self.addresses.clone(),
             unreachable_members: self.unreachable_members.clone(),
             followers: self.followers.clone(),
@@ -96,6 +111,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             target: MemberId(target),
             node: node.clone(),
             purpose: Purpose::Other,
+            leader_vote: OnceLock::new(),
             appends: Arc::default(),
             heartbeats: None,
         }
@@ -116,6 +132,8 @@ enum Purpose {
 /// Calls one other member.
 pub struct PeerClient<R: AsyncRuntime> {
     member: Arc<Member>,
+    history: Arc<History>,
+    confirm: Arc<Confirm>,
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
@@ -127,6 +145,8 @@ pub struct PeerClient<R: AsyncRuntime> {
     /// The name and address of the member. openraft replaces this client if they change.
     node: PeerNode,
     purpose: Purpose,
+    /// The vote of this member, if it uses this client as a leader.
+    leader_vote: OnceLock<RaftVote>,
     /// The append stream, which stays open between requests. openraft uses it for one operation at a time, so the
     /// lock is always free.
     appends: Arc<tokio::sync::Mutex<Option<Idle>>>,
@@ -168,6 +188,9 @@ impl<R: AsyncRuntime> PeerClient<R> {
     async fn open(&self, kind: StreamKind) -> io::Result<FrameStream> {
         let opened = self.addresses.open(self.node.clone(), self.hello(kind)?).await;
         self.unreachable_members.note(self.target, || self.places(), opened.as_ref().err());
+        if matches!(opened.as_ref().err().and_then(Refusal::of), Some(Refusal::HistoryConflict)) {
+            self.history.on_dispute();
+        }
         opened.inspect_err(|error| self.member.on_refusal(error))
     }
 
@@ -204,7 +227,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
         _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
         let answer = self.call(StreamKind::Vote, codec::encode_vote_request(&rpc)).await?;
-        codec::decode_vote_response(answer).map_err(garbled::<R>)
+        self.decode_vote_response(answer)
     }
 
     async fn pre_vote(
@@ -213,7 +236,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
         _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
         let answer = self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc)).await?;
-        codec::decode_vote_response(answer).map_err(garbled::<R>)
+        self.decode_vote_response(answer)
     }
 }
 
@@ -245,7 +268,7 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
                 self.repair.attempt().await;
             }
             let file = file?;
-            let stream = transfer::in_time::<R, _>(self.open(StreamKind::Snapshot)).await??;
+            let stream = self.open_as_leader(StreamKind::Snapshot, vote).await?;
             let header = Header::of(vote, snapshot.meta, file.fingerprint());
             tracing::info!(
                 bytes = header.file_bytes,
@@ -255,7 +278,7 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for PeerClient<R> {
             if sent.is_err() && file.is_suspect() {
                 self.repair.attempt().await;
             }
-            let vote = sent?;
+            let vote = self.for_leader(sent?);
             // Keep the handle, so that the entries after the snapshot are not purged. The member gets as much time to
             // receive them as the transfer took.
             let (handle, took) = (snapshot.snapshot, begun.elapsed());

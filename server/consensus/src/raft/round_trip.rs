@@ -34,9 +34,9 @@ impl RoundTrip {
     }
 
     /// Returns the time from a vote to the first message of the elected leader: a call, the question which kind of
-    /// stream the voter accepts, and one round trip of margin.
+    /// stream the voter accepts, the comparison of their histories, and one round trip of margin.
     pub(crate) fn election_ms(self) -> u64 {
-        self.call_ms() + 2 * self.ms()
+        self.call_ms() + 3 * self.ms()
     }
 
     /// Returns the time from a hand-over to the first message of the successor. The request to take over and the

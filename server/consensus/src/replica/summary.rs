@@ -30,6 +30,7 @@ pub(crate) struct StateSummary {
     pub last_origin: Option<Origin>,
     retired: BTreeSet<MemberId>,
     marks: BTreeMap<Origin, u64>,
+    oldest_incarnations: BTreeMap<MemberId, u64>,
 }
 
 /// The size of the state in a snapshot and in memory.
@@ -56,6 +57,7 @@ impl StateSummary {
             last_origin: None,
             retired: state.retired().clone(),
             marks: state.marks().collect(),
+            oldest_incarnations: state.oldest_incarnations().clone(),
         }
     }
 
@@ -102,6 +104,12 @@ impl StateSummary {
     /// The last applied sequence number of each origin.
     pub fn marks(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.marks.iter().map(|(origin, sequence)| (*origin, *sequence))
+    }
+
+    /// Whether this command was applied, or may have been before the marks of its origin were removed.
+    pub fn has_command(&self, origin: Origin, sequence: u64) -> bool {
+        let oldest = self.oldest_incarnations.get(&origin.member);
+        self.mark(origin) >= sequence || oldest.is_some_and(|oldest| origin.incarnation < *oldest)
     }
 
     /// The last applied sequence number of this origin, or 0 if there is none.

@@ -266,6 +266,16 @@ impl LogRoom {
         self.is_wanted() || self.files.filling().lacks_room
     }
 
+    /// See [`LogReader::last`].
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.files.last()
+    }
+
+    /// See [`LogReader::purged`].
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.files.purged()
+    }
+
     /// The index up to which the log is purged.
     pub(crate) fn purged_index(&self) -> Option<u64> {
         self.files.purged().map(|id| id.index)

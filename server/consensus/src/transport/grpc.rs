@@ -55,10 +55,11 @@ pub struct StoreTls {
 /// Returns the hosts of the servers in the file and in the present membership.
 pub type KnownHosts = Box<dyn Fn() -> Vec<zke_wire::Host> + Send + Sync>;
 
-/// Converts a refusal. A retired id has its own code, because the member must learn about it.
+/// Converts a refusal. Those on which the caller must act have their own codes.
 pub(crate) fn to_status(refusal: &Refusal) -> Status {
     match refusal {
         Refusal::Retired => Status::failed_precondition(refusal.to_string()),
+        Refusal::HistoryConflict => Status::data_loss(refusal.to_string()),
         _ => Status::permission_denied(refusal.to_string()),
     }
 }
@@ -66,6 +67,7 @@ pub(crate) fn to_status(refusal: &Refusal) -> Status {
 fn from_status(status: Status) -> io::Error {
     match status.code() {
         Code::FailedPrecondition => Refusal::Retired.into(),
+        Code::DataLoss => Refusal::HistoryConflict.into(),
         Code::PermissionDenied => io::Error::new(io::ErrorKind::PermissionDenied, status),
         _ => io::Error::other(status),
     }

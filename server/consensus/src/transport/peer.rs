@@ -5,9 +5,11 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
+use openraft::AsyncRuntime;
 use tokio::sync::mpsc;
 pub use zke_admin::roles::StreamKind;
 use zke_storage::StorageError;
@@ -23,6 +25,8 @@ const FRAMES_QUEUED_MAX: usize = 64;
 /// The same for the pieces of a snapshot. Their queues are usually full, beside a tree that may have filled the memory,
 /// and the window of HTTP/2 already keeps the network busy.
 const PIECES_QUEUED_MAX: usize = 4;
+/// Time limit for the other end to end its side of a stream after the last frame.
+pub(crate) const END_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The version of the frames after a hello of this kind. A member refuses only streams with an unknown version. Members
 /// of two releases can therefore vote and replicate even if another kind of stream has changed. Only that kind is
@@ -126,6 +130,13 @@ pub enum Refusal {
     Storage(#[source] StorageError),
 }
 
+impl Refusal {
+    /// Returns the refusal that has caused an error, if there is one.
+    pub(crate) fn of(error: &io::Error) -> Option<&Refusal> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
 impl From<Refusal> for io::Error {
     fn from(refusal: Refusal) -> io::Error {
         io::Error::new(io::ErrorKind::PermissionDenied, refusal)
@@ -167,6 +178,16 @@ impl FrameStream {
         self.outgoing.send(request).await.map_err(|_| closed())?;
         drop(self.outgoing);
         self.incoming.recv().await.ok_or_else(closed)
+    }
+
+    /// Sends the last frame of a stream, and keeps the stream until the other end has ended its side. A stream that is
+    /// dropped earlier is reset, and the reset can arrive before the frame.
+    pub(crate) async fn send_last<R: AsyncRuntime>(self, frame: Bytes) {
+        let FrameStream { outgoing, mut incoming } = self;
+        // If sending fails, the other end has already timed out.
+        let _ = outgoing.send(frame).await;
+        drop(outgoing);
+        let _ = R::timeout(END_DEADLINE, async { while incoming.recv().await.is_some() {} }).await;
     }
 }
 

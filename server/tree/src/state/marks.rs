@@ -51,6 +51,10 @@ impl Marks {
         self.oldest_incarnation.get(&origin.member).is_some_and(|&oldest| origin.incarnation < oldest)
     }
 
+    pub fn oldest_incarnations(&self) -> &BTreeMap<MemberId, u64> {
+        &self.oldest_incarnation
+    }
+
     pub fn forget(&mut self, member: MemberId, below_incarnation: u64) {
         let oldest = self.oldest_incarnation.entry(member).or_insert(0);
         *oldest = below_incarnation.max(*oldest);

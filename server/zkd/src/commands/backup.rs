@@ -61,7 +61,7 @@ pub struct Backup {
     /// Fail if the member belongs to an ensemble with another id
     #[arg(long, value_name = "HEX", env = "ZKD_BACKUP_ENSEMBLE_ID")]
     ensemble_id: Option<EnsembleId>,
-    /// Save the data of a member whose history conflicts with the leader's. Fail for any other member
+    /// Save the data of a member whose history conflicts with another member's. Fail for any other member
     #[arg(long, env = "ZKD_BACKUP_LOST_WRITES")]
     lost_writes: bool,
     #[command(flatten)]
@@ -133,8 +133,8 @@ impl Backup {
         }
         let refusal = match (found.history_conflict, self.lost_writes) {
             (true, false) => {
-                "the history of this member conflicts with the leader's: back up another member, and add --lost-writes to \
-                 save the data of this one"
+                "the history of this member conflicts with another member's: back up a member that serves clients, and add \
+                 --lost-writes to save the data of this one"
             }
             (false, true) => {
                 "this member has no lost writes: use the member that reports a conflicting history"

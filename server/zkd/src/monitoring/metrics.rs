@@ -160,7 +160,7 @@ impl Families {
         let help =
             "Times that another member had lost acknowledged entries, while this member was the leader";
         self.counter("zkd_log_reversions", help, status.log_reversions);
-        let help = "Whether the committed history of this member conflicts with the leader's";
+        let help = "Whether the committed history of this member conflicts with another member's";
         self.gauge("zkd_history_conflict", help, u8::from(status.history_conflict).into());
         let roles = [
             ("leader", Role::Leader),

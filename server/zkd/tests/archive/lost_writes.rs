@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_wire::ErrorCode;
 
-use crate::archive::program::{command, text, turn, zkd};
+use crate::archive::program::{Ended, command, text, turn, zkd};
 use crate::ensemble::Members;
 use crate::fetch::get;
 
@@ -68,6 +68,12 @@ fn start_others(members: &mut Members) {
     members[1..].iter_mut().for_each(|server| server.wait_serving().unwrap());
 }
 
+fn elect(members: &mut Members) {
+    let leader = members.wait_serving().unwrap();
+    shut_down(&mut members[leader]);
+    members.start_all().unwrap();
+}
+
 fn shut_down(server: &mut Server) {
     server.shut_down().unwrap();
 }
@@ -85,24 +91,33 @@ fn save(members: &Members) -> PathBuf {
         server.log().matches(WARNING).count() >= 2 && server.say("zkem").contains(WARNING)
     })
     .unwrap();
+    back_up(&members[1], &["--lost-writes"]).failed("MemberRefused", "has no lost writes");
+    save_from(server)
+}
+
+fn back_up(server: &Server, more: &[&str]) -> Ended {
+    let (socket, to) = (server.socket(), server.data().with_extension("saved"));
+    zkd(&[&["backup", "--socket", text(&socket), "--name", "lost", "--to", text(&to)], more].concat())
+}
+
+fn save_from(server: &Server) -> PathBuf {
+    back_up(server, &[]).failed("MemberRefused", "--lost-writes");
     let to = server.data().with_extension("saved");
-    let backup = |server: &Server, more: &[&str]| {
-        zkd(&[&["backup", "--socket", text(&server.socket()), "--name", "lost", "--to", text(&to)], more]
-            .concat())
-    };
-    backup(&members[1], &["--lost-writes"]).failed("MemberRefused", "has no lost writes");
-    backup(server, &[]).failed("MemberRefused", "--lost-writes");
-    to.join(backup(server, &["--lost-writes"]).succeeded()["path"].as_str().unwrap())
+    to.join(back_up(server, &["--lost-writes"]).succeeded()["path"].as_str().unwrap())
 }
 
 fn expect_writes_can_be_put_back(members: &mut Members) {
     let file = save(members);
+    put_back(members, &file);
+}
+
+fn put_back(members: &mut Members, file: &Path) {
     assert_eq!(members[0].mode(), None);
     assert!(!members[0].log().contains("replace"), "{}", members[0].log());
     members[1].wait_serving().unwrap();
     let (mut client, _) = Raw::connect(members.client(1));
     assert_eq!(client.call(raw::exists("/lost")), Err(ErrorCode::NoNode));
-    zkd(&["restore", text(&file), "--socket", text(&members[1].socket()), "--path", "/lost", "--token", "t"])
+    zkd(&["restore", text(file), "--socket", text(&members[1].socket()), "--path", "/lost", "--token", "t"])
         .succeeded_without_artifact();
     assert_eq!(raw::stat_of(client.call(raw::exists("/lost"))).num_children, LOST);
 }
@@ -140,17 +155,12 @@ fn a_snapshot_with_another_history_is_not_installed() {
     start_others(&mut members);
     members[0].launch().unwrap();
     expect_writes_can_be_put_back(&mut members);
-    members[0].wait_logged("the snapshot lacks commands", 1).unwrap();
+    assert!(!members[0].log().contains("receiving a snapshot"), "{}", members[0].log());
 }
 
 #[test]
 #[ignore = "takes several seconds for each kind of conflict"]
 fn writes_of_a_term_that_the_others_have_forgotten_are_saved() {
-    fn elect(members: &mut Members) {
-        let leader = members.wait_serving().unwrap();
-        shut_down(&mut members[leader]);
-        members.start_all().unwrap();
-    }
     let _turn = turn();
     // The others use the same term again, or stay below it.
     for before in [elect, |members: &mut Members| (0..3).for_each(|_| elect(members))] {
@@ -159,6 +169,46 @@ fn writes_of_a_term_that_the_others_have_forgotten_are_saved() {
         members[0].launch().unwrap();
         expect_writes_can_be_put_back(&mut members);
     }
+}
+
+/// Member 0 has a later term than the others, and has purged the part of its log in which the histories part.
+fn lose_terms_and_purge(members: &mut Members) {
+    (0..4).for_each(|_| elect(members));
+    write(&members[0], "/purged", 1_300);
+}
+
+#[test]
+#[ignore = "takes several seconds for each kind of conflict"]
+fn a_member_with_a_later_term_and_a_purged_log_neither_deposes_the_leader_nor_counts_for_its_quorum() {
+    let _turn = turn();
+    let mut members = lose_writes("snapCount=100\n", lose_terms_and_purge, kill);
+    write(&members[1], "/after", 5);
+    let epoch = members[1].epoch();
+    members[0].launch().unwrap();
+    expect_writes_can_be_put_back(&mut members);
+    assert_eq!(members[1].epoch(), epoch);
+    let [leader, follower] = if members[1].leads() { [1, 2] } else { [2, 1] };
+    shut_down(&mut members[follower]);
+    wait_until("the leader has no quorum", SERVE_LIMIT, || members[leader].mode().is_none()).unwrap();
+}
+
+#[test]
+#[ignore = "takes several seconds for each kind of conflict"]
+fn two_histories_without_a_majority_are_both_saved_and_the_third_member_decides() {
+    let _turn = turn();
+    let mut members = lose_writes("snapCount=100\n", lose_terms_and_purge, kill);
+    write(&members[1], "/after", 5);
+    shut_down(&mut members[2]);
+    members[0].launch().unwrap();
+    let files = [0, 1].map(|member| {
+        let reports = || members[member].say("zkem").contains("another member has a different history");
+        wait_until("the dispute is reported", SERVE_LIMIT, reports).unwrap();
+        save_from(&members[member])
+    });
+    members[2].start().unwrap();
+    members[0].wait_logged(WARNING, 2).unwrap();
+    put_back(&mut members, &files[0]);
+    assert_eq!(raw::stat_of(Raw::connect(members.client(1)).0.call(raw::exists("/after"))).num_children, 5);
 }
 
 #[test]

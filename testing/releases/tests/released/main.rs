@@ -7,6 +7,7 @@ mod content;
 mod definitions;
 mod fixtures;
 mod manual;
+mod mixed;
 mod server;
 mod site;
 

@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
+use tonic::transport::{Channel, Endpoint};
+use zke_admin::v1::admin_client::AdminClient;
 use zke_kit::checkout::{cache, lock};
 use zke_kit::ensemble::{Ensemble, server_line};
 use zke_kit::program::Program;
-use zke_kit::server::{self, Server};
+use zke_kit::server::{self, SERVE_LIMIT, Server};
 use zke_test_client::raw;
 
 use crate::answers::{self, SESSION_TIMEOUT_MS, Session, call, log_in};
@@ -170,6 +172,18 @@ impl Site {
         };
         self.servers[..self.with_snapshots].iter().map(newest).collect()
     }
+}
+
+/// Calls the admin API of a server.
+pub fn with_admin<T>(
+    server: &Server,
+    call: impl AsyncFnOnce(&mut AdminClient<Channel>) -> Result<T>,
+) -> Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let endpoint =
+            Endpoint::from_shared(format!("unix:{}", server.socket().display()))?.timeout(SERVE_LIMIT);
+        call(&mut AdminClient::new(endpoint.connect().await?)).await
+    })
 }
 
 pub fn sessions(fixture: &Path) -> Result<Vec<Session>> {

@@ -20,6 +20,7 @@ mod liveness;
 mod log_room;
 mod log_size;
 mod mutants;
+mod old_disks;
 mod points;
 mod random;
 mod replay;

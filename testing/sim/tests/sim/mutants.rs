@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 25] = [
+const FINDS: [Find; 32] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "EQ", 4).and_by("EQ", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -94,6 +94,21 @@ const FINDS: [Find; 25] = [
     find("own-epoch-while-following", "MODEL", 1).within(Scenario::Follow),
     find_by_script("blank-not-archived", "MODEL", "replays_to_random_zxids_equal_the_recorded_trees"),
     find_by_script("uncommitted-archived", "MODEL", "replays_to_random_zxids_equal_the_recorded_trees"),
+    find_by_script("heartbeat-before-flush", "LIVE", "a_member_whose_disk_hangs_answers_no_heartbeats"),
+    find("uncompared-history", "MODEL", 1).within(Scenario::OldDisks),
+    find("ids-alone-compared", "MODEL", 1).within(Scenario::OldDisks),
+    find_by_script("unconfirmed-conflict", "MODEL", "old_disks::only_a_quorum_decides_between_two_histories"),
+    find_by_script(
+        "reported-vote-adopted",
+        "LIVE",
+        "old_disks::a_leader_steps_down_for_an_election_that_it_has_forgotten",
+    ),
+    find_by_script(
+        "link-before-comparison",
+        "EQ",
+        "old_disks::a_returning_member_gets_no_lease_from_its_former_leader",
+    ),
+    find_by_script("silent-dispute", "LIVE", "old_disks::only_a_quorum_decides_between_two_histories"),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

@@ -17,14 +17,13 @@ use openraft::{LogState, OptionalSend, RaftLogReader, StorageError};
 use openraft_rt_tokio::TokioRuntime;
 use tempfile::TempDir;
 use zke_storage::{Log, LogDriver, LogInline, LogOptions, LogThread, RealDisk, SnapshotStore};
-use zke_tree::{Applied, LogIndex, MemberId, Origin, State};
-use zke_wire::SessionId;
+use zke_tree::{MemberId, Origin, State};
 
 use super::{LogStore, LogView};
 use crate::proposals::Proposals;
 use crate::raft::state_machine::StateMachine;
 use crate::replica::age_clock::AgeClock;
-use crate::replica::{Observer, Replica};
+use crate::replica::{NoopObserver, Observer, Replica};
 use crate::runtime::clock::SystemClock;
 use crate::runtime::flushes::Flushes;
 use crate::runtime::worker::Worker;
@@ -37,15 +36,6 @@ type Config = TypeConfig<TokioRuntime>;
 /// A small segment size, so that the suite uses several segments.
 const SEGMENT_BYTES: u64 = 64 << 10;
 const MEMBER: MemberId = MemberId(1);
-
-pub(crate) struct NoopObserver;
-
-impl Observer for NoopObserver {
-    fn applied(&self, _: &State, _: &Applied<'_>, _: bool) {}
-    fn entry_done(&self, _: &State, _: LogIndex) {}
-    fn replaced(&self, _: &State) {}
-    fn drain_touched(&self, _: &mut Vec<SessionId>) {}
-}
 
 pub(crate) fn blank_replica() -> Arc<Replica> {
     blank_replica_with(Arc::new(NoopObserver))

@@ -12,9 +12,8 @@ use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use tokio::sync::OwnedMutexGuard;
 
-use super::{PeerClient, Purpose, Rpc, closed, garbled, unreachable};
+use super::{PeerClient, Purpose, Rpc, closed, unreachable};
 use crate::raft::message_batching::pace;
-use crate::transport::dials::first_answer;
 use crate::transport::peer::{FrameStream, StreamKind};
 use crate::types::TypeConfig;
 use crate::types::codec;
@@ -52,11 +51,11 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
                     // After a failure, openraft pauses before it makes a request, but not before it opens a stream.
                     // Without waiting for a request here, an unreachable member would be called a thousand times a
                     // second.
-                    next = next_of(&mut input).await.map(|request| Request::of(&request));
-                    let Some(Request { first_index, .. }) = next else { return Ok(stream::empty().boxed()) };
+                    let Some(first) = next_of(&mut input).await else { return Ok(stream::empty().boxed()) };
+                    let first_index = next.insert(Request::of(&first)).first_index;
                     let opened = tokio::select! {
                         biased;
-                        opened = first_answer::<R, _, _>(|| self.open(StreamKind::Append)) => opened,
+                        opened = self.open_as_leader(StreamKind::Append, first.vote) => opened,
                         error = self.purged(Some(first_index)) => Err(error),
                     };
                     Idle { stream: opened.map_err(unreachable::<R>)?, is_new: true }
@@ -175,10 +174,7 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                 result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if !in_flight.is_empty() => {
                     *progress = R::Instant::now().max(*progress);
                     match result {
-                        Ok(frame) => {
-                            let decode = |frame| codec::decode_append_result::<R>(frame).map_err(garbled::<R>);
-                            frame.ok_or_else(closed::<R>).and_then(decode)
-                        }
+                        Ok(frame) => frame.ok_or_else(closed::<R>).and_then(|frame| client.decode_result(frame)),
                         Err(_) => Err(unreachable::<R>(io::ErrorKind::TimedOut.into())),
                     }
                 }

@@ -13,9 +13,8 @@ use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::{AsyncRuntime, Instant as _};
 
 use super::appends::RESULT_DEADLINE;
-use super::{PeerClient, Rpc, closed, garbled, unreachable};
+use super::{PeerClient, Rpc, closed, unreachable};
 use crate::options::LEADER_LEASE_MS;
-use crate::transport::dials::first_answer;
 use crate::transport::peer::{FrameStream, StreamKind};
 use crate::types::TypeConfig;
 use crate::types::codec;
@@ -42,7 +41,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
         let mut heartbeats = match self.heartbeats.take() {
             Some(heartbeats) => heartbeats,
             None => {
-                let opened = first_answer::<R, _, _>(|| self.open(StreamKind::Append)).await;
+                let opened = self.open_as_leader(StreamKind::Append, request.vote).await;
                 Heartbeats { stream: opened.map_err(unreachable::<R>)?, unanswered: VecDeque::new() }
             }
         };
@@ -85,7 +84,7 @@ impl<R: AsyncRuntime> Heartbeats<R> {
 
     fn record(&mut self, client: &PeerClient<R>, answer: Bytes) -> Answer<R> {
         let sent = self.unanswered.pop_front().ok_or_else(closed::<R>)?;
-        let result = codec::decode_append_result::<R>(answer).map_err(garbled::<R>)?;
+        let result = client.decode_result(answer)?;
         client.on_append_result(sent, &result);
         Ok(result)
     }

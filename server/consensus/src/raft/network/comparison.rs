@@ -1,0 +1,66 @@
+//! Opens the streams of a leader, but only to members whose history it contains: see [`crate::history`].
+
+use std::io;
+use std::sync::OnceLock;
+
+use futures::future::{BoxFuture, try_join};
+use openraft::AsyncRuntime;
+use openraft::raft::VoteRequest;
+#[cfg(feature = "fault")]
+use zke_tree::fault::is_on;
+
+use super::{CALL_DEADLINE, PeerClient};
+use crate::history::frames::{Answer, Verdict};
+use crate::transport::dials::first_answer;
+use crate::transport::peer::{self, FrameStream, StreamKind};
+use crate::types::{RaftVote, TypeConfig, codec};
+
+/// Returns whether a quorum confirms this member as the leader of a term, after the call. It is set when Raft runs.
+pub(crate) type Confirm = OnceLock<Box<dyn Fn(u64) -> BoxFuture<'static, bool> + Send + Sync>>;
+
+impl<R: AsyncRuntime> PeerClient<R> {
+    /// Opens a stream for the requests of the leader with this vote.
+    pub(super) async fn open_as_leader(&self, kind: StreamKind, vote: RaftVote) -> io::Result<FrameStream> {
+        self.leader_vote.get_or_init(|| vote);
+        // The question is sent after both streams are open, so the process that answers also has the other one.
+        let open_both = || try_join(self.open(kind), self.open(StreamKind::PreVote));
+        let (stream, question) = first_answer::<R, _, _>(open_both).await?;
+        let compared = R::timeout(CALL_DEADLINE, self.compare(question, vote)).await;
+        compared.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map(|()| stream)
+    }
+
+    /// Fails unless the member's Raft may see the requests of this leader.
+    async fn compare(&self, mut stream: FrameStream, vote: RaftVote) -> io::Result<()> {
+        let question = codec::encode_vote_request(&VoteRequest::<TypeConfig<R>>::new(vote, None));
+        stream.outgoing.send(question).await.map_err(|_| peer::closed())?;
+        let answer = stream.incoming.recv().await.ok_or_else(peer::closed)?;
+        let Answer { vote: their_vote, outline } = Answer::decode(answer).map_err(io::Error::other)?;
+        #[cfg(feature = "fault")]
+        let outline = outline.filter(|_| !is_on("uncompared-history"));
+        let term = vote.leader_id.term;
+        if outline.as_ref().is_none_or(|outline| self.history.contains(term, outline)) {
+            self.followers.lock().admit(self.target, term, outline.map(|outline| outline.incarnation));
+            return Ok(());
+        }
+        let verdict = if self.is_confirmed(term).await {
+            Verdict::Conflict
+        } else if their_vote > vote {
+            // The member refuses the first request, and this leader steps down.
+            return Ok(());
+        } else {
+            self.history.on_dispute();
+            Verdict::Dispute
+        };
+        stream.send_last::<R>(verdict.encode()).await;
+        Err(io::Error::other("the member has another history than this leader"))
+    }
+
+    async fn is_confirmed(&self, term: u64) -> bool {
+        #[cfg(feature = "fault")]
+        if is_on("unconfirmed-conflict") {
+            return true;
+        }
+        let Some(confirm) = self.confirm.get() else { return false };
+        confirm(term).await
+    }
+}

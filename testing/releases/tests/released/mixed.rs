@@ -1,0 +1,87 @@
+//! Members of the latest release and of the present version in one ensemble.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use zke_admin::v1::{StatusRequest, TakeControlRequest, TransferLeadershipRequest};
+use zke_kit::server::{self, Server};
+use zke_releases::{LATEST, history};
+use zke_test_client::raw;
+
+use crate::answers::{call, log_in};
+use crate::content::ROOTS;
+use crate::present_zkd;
+use crate::site::{Site, with_admin};
+
+/// Enough writes for a purge of the log.
+const WRITES: usize = 2_500;
+
+#[test]
+#[ignore = "needs the Git history: cargo xtask test --only upgrade"]
+fn either_version_leads_hands_over_and_sends_a_snapshot_to_the_other() -> Result<()> {
+    let (released, present) = (history::programs(LATEST.commit, LATEST.build)?.join("zkd"), present_zkd()?);
+    work_together(&released, &present)?;
+    work_together(&present, &released)
+}
+
+/// Runs two members with one program, and the third with the other.
+fn work_together(majority: &Path, third: &Path) -> Result<()> {
+    let mut site = Site::configure(majority, 3, "")?;
+    site.servers[2].command = server::zkd(third);
+    site.launch_empty()?;
+    site.servers.wait_serving()?;
+    for root in ROOTS {
+        call(&mut log_in(site.servers[2].address)?.0, raw::create(root, "", 0))?;
+    }
+    for leader in [0, 2] {
+        hand_over(&mut site, leader)?;
+        let lagging = 2 - leader;
+        site.servers[lagging].shut_down()?;
+        let (mut client, _) = log_in(site.servers[1].address)?;
+        (0..WRITES)
+            .try_for_each(|write| call(&mut client, raw::set(ROOTS[0], &write.to_string())).map(drop))?;
+        site.servers[lagging].start()?;
+        site.servers[lagging].wait_logged("receiving a snapshot", 1)?;
+        site.tree()?;
+    }
+    // Now every vote and every acknowledgement is from the other version.
+    site.servers[1].shut_down()?;
+    for leader in [0, 2] {
+        transfer(&site.servers[2 - leader], &site.servers[leader])?;
+        call(&mut log_in(site.servers[2 - leader].address)?.0, raw::set(ROOTS[0], "both"))?;
+        ensure!(site.servers[leader].leads(), "{}", site.servers.last_log_lines());
+    }
+    Ok(())
+}
+
+fn hand_over(site: &mut Site, to: usize) -> Result<()> {
+    let leader = site.servers.wait_serving()?;
+    if leader != to {
+        transfer(&site.servers[leader], &site.servers[to])?;
+    }
+    ensure!(site.servers.wait_serving()? == to, "{}", site.servers.last_log_lines());
+    Ok(())
+}
+
+/// Fails unless the first election succeeds.
+fn transfer(from: &Server, to: &Server) -> Result<()> {
+    let status = |server| {
+        with_admin(server, async |admin| Ok(admin.status(StatusRequest::default()).await?.into_inner()))
+    };
+    let before = status(to)?;
+    with_admin(from, async |admin| {
+        let control_epoch = admin.take_control(TakeControlRequest::default()).await?.get_ref().control_epoch;
+        let request = TransferLeadershipRequest {
+            control_epoch,
+            expect_term: before.term,
+            to_member_id: before.member_id,
+        };
+        Ok(admin.transfer_leadership(request).await?)
+    })?;
+    let after = status(from)?;
+    ensure!(
+        (after.term, after.leader_member_id) == (before.term + 1, before.member_id),
+        "{before:?} {after:?}"
+    );
+    Ok(())
+}

@@ -1,0 +1,116 @@
+//! Scripts for the rules about old disks that random runs rarely need.
+
+use std::time::Duration;
+
+use zke_consensus::Options;
+use zke_sim::World;
+use zke_sim::commands::create;
+use zke_sim::world::{self, End};
+use zke_storage::{Log, LogOptions, Vote};
+
+use super::DEADLINE;
+
+fn with_snapshots() -> Options {
+    Options { snapshot_entries: Some(10), ..Options::default() }
+}
+
+async fn lead(world: &World, member: usize) {
+    while let Some(leader) = world.leader().filter(|leader| *leader != member) {
+        let (from, to) = (world.member(leader), world.member(member).origin().member);
+        let epoch = from.take_control().await.expect("it leads");
+        from.transfer_leadership(epoch, from.status().term, Some(to)).await.expect("all have caught up");
+    }
+    world.propose_and_wait(member, create("/led")).await;
+}
+
+/// Members 1 and 2 serve from older disks, and 2 leads. Member 0 is stopped. It has lost writes and a later term, in which it
+/// has followed 2.
+async fn two_histories(world: &World) {
+    world.note_histories();
+    world.start_with_session(3).await;
+    world.wait_equal(DEADLINE).await;
+    let disks = [1, 2].map(|member| (member, world.copy_disk(member)));
+    for leader in [0, 1, 2, 0, 1, 2] {
+        lead(world, leader).await;
+    }
+    for write in 0..40 {
+        world.propose_and_wait(0, create(format!("/lost-{write}"))).await;
+    }
+    for member in 0..3 {
+        world.end(member, End::Stop).await;
+    }
+    for (member, disk) in disks {
+        world.replace_disk(member, disk);
+        world.boot(member).await;
+    }
+    world.wait_all_serving(DEADLINE).await;
+    lead(world, 2).await;
+    world.propose_and_wait(1, create("/after")).await;
+}
+
+fn reports_conflict(world: &World, member: usize) -> bool {
+    world.member(member).status().history_conflict
+}
+
+#[test]
+fn a_returning_member_gets_no_lease_from_its_former_leader() {
+    for seed in 0..3 {
+        world::run_with(seed, with_snapshots(), move |world| async move {
+            two_histories(&world).await;
+            world.boot(0).await;
+            let is_shut_out = || {
+                assert!(!world.serves(0), "EQ: seed {seed}: member 0 serves another tree than its leader");
+                reports_conflict(&world, 0)
+            };
+            world.wait_until("member 0 reports its conflict", DEADLINE, is_shut_out).await;
+        });
+    }
+}
+
+/// Member 0 is elected, because its log has the later term. It must not isolate member 1.
+#[test]
+fn only_a_quorum_decides_between_two_histories() {
+    world::run_with(1, with_snapshots(), |world| async move {
+        two_histories(&world).await;
+        world.end(2, End::Stop).await;
+        world.boot(0).await;
+        world
+            .wait_until("member 1 reports the other history", DEADLINE, || reports_conflict(&world, 1))
+            .await;
+        world.sleep(Duration::from_secs(3)).await;
+        world.boot(2).await;
+        let continues = world.holds_within(DEADLINE, || world.serves(1) && world.serves(2)).await;
+        assert!(continues, "MODEL: the majority with one history does not serve");
+        world.wait_until("member 0 reports its conflict", DEADLINE, || reports_conflict(&world, 0)).await;
+    });
+}
+
+/// A member returns with the same history, but with a vote from an election that the others have lost with their disks.
+/// Another member has won it in the leader's term, or the leader has won it in a later one.
+#[test]
+fn a_leader_steps_down_for_an_election_that_it_has_forgotten() {
+    for later_terms in [0, 5] {
+        world::run(later_terms, move |world| async move {
+            let first = world.start_with_session(3).await;
+            let disks = [0, 1, 2].map(|member| world.copy_disk(member));
+            world.member(first).hand_over().await.expect("the others have caught up");
+            world.propose_and_wait(first, create("/second-term")).await;
+            let leader = world.leader().expect("a write was committed");
+            let [returning, third] = [1, 2].map(|next| (leader + next) % 3);
+            let id = |member| world.member(member).origin().member;
+            let winner = id(if later_terms == 0 { third } else { leader }).0;
+            let term = world.member(leader).status().term.0 + later_terms;
+
+            let options =
+                LogOptions { segment_bytes: world::SEGMENT_BYTES, ..LogOptions::new(id(returning)) };
+            let (mut log, _) = Log::open(disks[returning].clone(), options).expect("a copy opens");
+            log.save_vote(Vote { term, member: Some(winner), committed: true });
+            log.flush().expect("the disk works");
+            world.end(returning, End::Kill).await;
+            world.replace_disk(returning, disks[returning].kill());
+            world.boot(returning).await;
+            world.wait_serving(returning, DEADLINE).await;
+            assert!(world.member(returning).status().term.0 > term, "MODEL: term {term} was used again");
+        });
+    }
+}
