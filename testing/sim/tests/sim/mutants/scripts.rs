@@ -244,6 +244,7 @@ fn no_term_has_two_leaders_when_all_lost_their_power() {
     for seed in 0..3 {
         world::run(seed, move |world| async move {
             let first = world.start_with_session(3).await;
+            let term = world.member(first).status().term;
             world.cut_off(first);
             world.propose(first, create("/of-the-first"));
             world.sleep(Duration::from_millis(20)).await;
@@ -254,6 +255,10 @@ fn no_term_has_two_leaders_when_all_lost_their_power() {
             }
             world.wait_all_serving(DEADLINE).await;
             world.propose_and_wait(others[0], create("/of-the-second")).await;
+            assert!(
+                world.member(others[0]).status().term > term,
+                "EQ: seed {seed}: {term:?} has two leaders"
+            );
             world.boot(first).await;
             world.heal();
             world.wait_all_serving(DEADLINE).await;
@@ -265,10 +270,7 @@ fn no_term_has_two_leaders_when_all_lost_their_power() {
                 });
                 states.iter().all(|state| *state == states[0])
             };
-            assert!(
-                world.holds_within(DEADLINE, equal).await,
-                "EQ: seed {seed}: two leaders of one term, and members that do not agree"
-            );
+            assert!(world.holds_within(DEADLINE, equal).await, "EQ: seed {seed}: the members do not agree");
         });
     }
 }
