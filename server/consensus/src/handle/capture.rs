@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use zke_tree::{EnsembleId, LogIndex, MemberId, State, Term};
+use zke_tree::{EnsembleId, LogIndex, MemberId, Origin, State, Term};
 use zke_wire::Zxid;
 
 use crate::admin_error::{AdminError, failed, precondition};
@@ -156,7 +156,8 @@ fn copy_with_whole_log<R: AsyncRuntime>(
     history: &History,
 ) -> io::Result<Replica> {
     let (state, applied) = snapshots.load_newest()?.unwrap_or_else(|| (State::new(), Default::default()));
-    let (origin, age) = (core.member.origin(), AgeClock::new(core.clock.clone()));
+    // No command has this origin, so the copy completes none of the member's proposals.
+    let (origin, age) = (Origin::default(), AgeClock::new(core.clock.clone()));
     let (level, proposals) = (core.options.newest_apply_level, Arc::new(Proposals::new(origin)));
     let replica = Replica::new(state, applied, origin, level, age, proposals, Arc::new(NoopObserver));
     history.apply_to(&replica)?;

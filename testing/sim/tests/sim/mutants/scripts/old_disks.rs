@@ -78,6 +78,10 @@ fn only_a_quorum_decides_between_two_histories() {
             .wait_until("member 1 reports the other history", DEADLINE, || reports_conflict(&world, 1))
             .await;
         world.sleep(Duration::from_secs(3)).await;
+        for member in [0, 1] {
+            let backup = world.member(member).capture().await;
+            assert!(backup.is_ok(), "MODEL: member {member} makes no backup without a quorum");
+        }
         world.boot(2).await;
         let continues = world.holds_within(DEADLINE, || world.serves(1) && world.serves(2)).await;
         assert!(continues, "MODEL: the majority with one history does not serve");
