@@ -36,17 +36,20 @@ impl State {
     /// Makes this the state of a new ensemble at [`FIRST_INDEX`] of its log, without sessions and
     /// not yet serving clients.
     ///
-    /// Sessions are closed as if by their clients, each at a zxid of the new epoch. Epoch and term are each set to
+    /// Sessions are closed as if by their clients, each at a zxid that does not depend on `seen`, so that all
+    /// restores of one archive give the same tree. Epoch and term are each set to
     /// [`EPOCH_MARGIN`] above their current value or `seen`, whichever is higher. `seen` is the highest value that is
     /// known from other sources.
     ///
     /// # Errors
     /// [`NewEnsembleError`]. The state must not be used afterwards.
     pub fn begin_new_ensemble(&mut self, seen: u64) -> Result<(), NewEnsembleError> {
+        let closing_epoch = self.facts.zxid.epoch().saturating_add(EPOCH_MARGIN);
         self.begin_with_sessions(seen)?;
         if self.is_following() {
             return Ok(());
         }
+        let epoch = std::mem::replace(&mut self.facts.zxid, Zxid::new(closing_epoch, 0)).epoch();
         let sessions: Vec<(SessionId, u32)> =
             self.sessions.iter().map(|session| (session.id, session.attach_epoch)).collect();
         for (session, attach_epoch) in sessions {
@@ -55,6 +58,7 @@ impl State {
                 self.apply_command(&Command::CloseSession { session, attach_epoch }, &mut Scratch::default());
             closed.expect("the session is there, at this attach epoch");
         }
+        self.facts.zxid = Zxid::new(epoch, self.facts.zxid.counter());
         Ok(())
     }
 
