@@ -50,7 +50,13 @@ impl CommandLine {
                 .filter(|id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine))
                 .collect();
             let typed = options.filter(|option| typed.contains(&option.get_id()));
-            line.place.typed = typed.filter_map(|option| option.get_long().map(str::to_owned)).collect();
+            let values = |option: &clap::Arg| {
+                let raw =
+                    matches.get_raw(option.get_id().as_str()).filter(|_| option.get_action().takes_values());
+                raw.into_iter().flatten().map(|value| value.to_string_lossy().into_owned()).collect()
+            };
+            line.place.typed =
+                typed.filter_map(|option| Some((option.get_long()?.to_owned(), values(option)))).collect();
         }
         line
     }

@@ -35,6 +35,7 @@ pub fn moment(text: &str) -> Result<Moment, String> {
     match text.strip_prefix("before ").map(parse).transpose()? {
         // Each change raises the zxid by one, also the first of an epoch.
         Some(Moment::Zxid(Zxid(zxid @ 1..))) => Ok(Moment::Zxid(Zxid(zxid - 1))),
+        Some(Moment::ZxidIn(Zxid(zxid @ 1..), chain)) => Ok(Moment::ZxidIn(Zxid(zxid - 1), chain)),
         Some(Moment::Time(time_ms)) => Ok(Moment::Time(time_ms - 1)),
         Some(_) => Err("write the zxid or the time of a change after 'before'".into()),
         None => parse(text),

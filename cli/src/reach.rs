@@ -13,7 +13,7 @@ mod proxy;
 pub mod session;
 mod words;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
@@ -63,9 +63,9 @@ pub struct ConnectOptions {
     request_timeout: Duration,
     #[command(flatten)]
     login: Login,
-    /// The long names of all options on the command line, without their dashes.
+    /// The long names of all options on the command line, without their dashes, and their values.
     #[arg(skip)]
-    pub typed: BTreeSet<String>,
+    pub typed: BTreeMap<String, Vec<String>>,
 }
 
 /// The ensemble and the members that the arguments select.

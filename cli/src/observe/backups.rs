@@ -46,7 +46,7 @@ struct Row {
 pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Result<()> {
     let (only_periods, asked) = (asked.periods, &asked.destination);
     let (needs_periods, mut periods) = (only_periods || format == Format::Text, Ok(Vec::new()));
-    let mut rows: Vec<Row> = match asked.find(place).await? {
+    let rows: Vec<Row> = match asked.find(place).await? {
         Some(destination) => {
             let listing = destination.list(place, &asked.claim).await?;
             if needs_periods {
@@ -61,10 +61,10 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
                 periods = periods::of_schedules(place, &cluster).await;
             }
             let all = cluster.list::<ZkBackup>("").await?;
-            all.iter()
-                .map(of_object)
-                .filter(|row| place.ensemble.is_none() || row.ensemble == place.ensemble)
-                .collect()
+            let mut rows = Vec::from_iter(all.iter().map(of_object));
+            rows.retain(|row| place.ensemble.is_none() || row.ensemble == place.ensemble);
+            rows.sort_by_key(|row| row.time);
+            rows
         }
         None => {
             return Err(Exit::Usage.because("outside Kubernetes, name a directory or the URL of a bucket"));
@@ -86,7 +86,6 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
     if rows.is_empty() {
         output::note("found no backups");
     }
-    rows.sort_by_key(|row| row.time);
     let cells = |row: &Row| {
         let [name, phase, ensemble, zxid, claim, url] =
             [&row.name, &row.phase, &row.ensemble, &row.zxid, &row.claim, &row.url]

@@ -13,7 +13,7 @@ const LOGIN: &[&str] =
 
 /// Warns of those of the `options` that were typed.
 pub fn warn(place: &ConnectOptions, options: &[&str], reason: &str) {
-    let typed = options.iter().filter(|option| place.typed.contains(**option));
+    let typed = options.iter().filter(|option| place.typed.contains_key(**option));
     let typed: Vec<_> = typed.map(|option| format!("--{option}")).collect();
     if !typed.is_empty() {
         let verb = if typed.len() == 1 { "is" } else { "are" };
@@ -27,7 +27,7 @@ pub fn warn_of_common(place: &ConnectOptions, services: &[Service]) {
     if !place.is_kubernetes() {
         warn(place, &["no-wait", "timeout"], "without the operator, this command runs until it is done");
         warn(place, &["hosts"], "this command uses only the server of --data-dir");
-    } else if place.typed.contains("no-wait") {
+    } else if place.typed.contains_key("no-wait") {
         warn(place, &["timeout"], "this command does not wait");
     }
     if place.data_dirs.len() > 1 {

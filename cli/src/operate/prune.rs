@@ -188,7 +188,7 @@ impl Objects {
             return Ok(Self::default());
         }
         let names_cluster =
-            ["namespace", "context", "kubeconfig"].iter().any(|option| place.typed.contains(*option));
+            ["namespace", "context", "kubeconfig"].iter().any(|option| place.typed.contains_key(*option));
         let is_optional = destination.address.url().is_some()
             && !destination.bucket.settings.names_access()
             && !names_cluster;

@@ -184,13 +184,14 @@ impl Restore {
         let environment = self.bucket.environment(place, &location).await?;
         let origin = Origin::Archive(Address::Direct(location));
         self.warn_of_ignored(place, &origin);
-        let (temporary, sha256, record) = match self.until {
+        let (temporary, sha256, record, epoch) = match self.until {
             Some(until) => {
-                let until::Replayed { file, sha256, record } = until::replay(place, self, until).await?;
-                (Some(file), Some(sha256), record)
+                let until::Replayed { file, sha256, record, epoch } =
+                    until::replay(place, self, until).await?;
+                (Some(file), Some(sha256), record, self.subtree.path.is_none().then_some(epoch))
             }
             // If the archive cannot be read, zkd reports that.
-            None => (None, self.sha256.clone(), self.record(place, &origin).await.unwrap_or_default()),
+            None => (None, self.sha256.clone(), self.record(place, &origin).await.unwrap_or_default(), None),
         };
         let archive = temporary.as_ref().map_or(self.backup().as_ref(), |file| file.path());
         let had = protection::of(&record["spec"]);
@@ -202,6 +203,8 @@ impl Restore {
         }
         zkd("restore", |zkd| {
             zkd.args(sha256.iter().flat_map(|sha256| ["--sha256", sha256]));
+            // zkd finds the epochs beside an archive itself, but the temporary file is not at the destination.
+            zkd.args(epoch.map(|epoch| format!("--epoch-above={epoch}")));
             arguments(zkd.arg(archive)).envs(environment)
         })
     }

@@ -85,19 +85,20 @@ impl ArchivedLog {
         .await
     }
 
-    /// Calls [`Past::replay`], and names the moment that it has reached.
+    /// Calls [`Past::replay`], and names the moment that it has reached. Also returns the highest epoch at the
+    /// destination.
     pub async fn replay<T: Send + 'static>(
         self,
         until: Moment,
         read: impl FnMut(Tree<'_>) -> Result<T, Error> + Send + 'static,
-    ) -> Result<T> {
+    ) -> Result<(T, u64)> {
         self.read(move |past, bar| {
             let plan = past.plan(until, WAIT_MAX)?;
             let (result, reached) = past.replay(&plan, &mut |_| Ok(()), read)?;
             bar.finish_and_clear();
-            plan.warning().inspect(|warning| output::warn(warning));
+            plan.warning.inspect(|warning| output::warn(warning));
             output::note(&format!("replayed until {}, zxid {}", Moment::Time(reached.time_ms), reached.zxid));
-            Ok(result)
+            Ok((result, past.epoch()))
         })
         .await
     }

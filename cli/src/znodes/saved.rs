@@ -49,7 +49,7 @@ impl SavedTree {
 
     pub async fn replay(log: ArchivedLog, at: Moment, part: Part<'_>) -> Result<Self> {
         let (root, Part { depth_max, has_data, .. }) = (part.root.to_owned(), part);
-        log.replay(at, move |whole| Ok(Self::copy(whole, Part { root: &root, depth_max, has_data }))).await?
+        log.replay(at, move |whole| Ok(Self::copy(whole, Part { root: &root, depth_max, has_data }))).await?.0
     }
 
     pub fn answer(&self, request: &Request) -> Answer {

@@ -7,15 +7,22 @@ mod in_bucket;
 mod in_folder;
 mod newest;
 
+use std::fs::{self, DirEntry};
+use std::io;
+
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use zke_storage::ArchiveHeader;
+use zke_wire::Zxid;
 
 pub use self::in_folder::{Links, list_folder};
 pub use self::newest::check_newest;
 use crate::access::Access;
-use crate::bucket::Stored;
+use crate::bucket::{Bucket, Stored};
 use crate::error::{Error, ErrorKind};
+use crate::history::{self, Lineage, SKEW_MS, Seen};
 use crate::location::{Location, is_archive, is_ensemble_folder};
+use crate::log::Position;
 use crate::manifest::{Artifact, Manifest, Purpose, ensemble_in};
 
 /// A backup, or a file or folder that may be or contain one.
@@ -37,6 +44,19 @@ pub struct Listed {
     /// The description in the manifest. Every backup without a flaw has it.
     pub artifact: Option<Artifact>,
     pub flaw: Option<Flaw>,
+    /// The time at which the store has received the archive, by its own clock. A copy has a later one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stored_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
+}
+
+/// The last entry of a backup.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Place {
+    pub index: u64,
+    pub term: u64,
+    pub zxid: Zxid,
 }
 
 /// The reason why an entry of a listing does not count as a backup.
@@ -69,6 +89,19 @@ pub fn list(location: &Location, access: &Access) -> Result<Vec<Listed>, Error> 
     }
 }
 
+/// Returns the folders of the ensemble ids at a destination. Unlike [`list`], it does not search what else is there.
+pub fn ensemble_folders(destination: &Location, access: &Access) -> Result<Vec<Location>, Error> {
+    let names = match destination {
+        Location::Url(url) => Bucket::open(url, access)?.folders(&url.key)?,
+        Location::File(path) => {
+            let name = |entry: io::Result<DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
+            let names = fs::read_dir(path).and_then(|entries| entries.map(name).collect());
+            names.map_err(|error| Error::io(format_args!("list {destination}"), &error))?
+        }
+    };
+    Ok(names.iter().filter(|name| is_ensemble_folder(name)).map(|name| destination.join(name)).collect())
+}
+
 impl Listed {
     pub fn sha256(&self) -> Option<&str> {
         self.artifact.as_ref().map(|artifact| artifact.sha256.as_str())
@@ -96,6 +129,33 @@ impl Listed {
         }
     }
 
+    /// Whether a replay could begin with it, now or after a repair.
+    pub(crate) fn may_need_log(&self) -> bool {
+        matches!(self.purpose, Purpose::Regular | Purpose::Safety | Purpose::Unknown) && !self.is_nested()
+    }
+
+    pub(crate) fn last_zxid(&self) -> Option<Zxid> {
+        i64::from_str_radix(self.zxid.as_ref()?.strip_prefix("0x")?, 16).ok().map(Zxid)
+    }
+
+    pub(crate) fn place(&self) -> Option<Place> {
+        let Artifact { index, term, .. } = *self.artifact.as_ref()?;
+        Some(Place { index, term, zxid: self.last_zxid()? })
+    }
+
+    pub(crate) fn position(&self) -> Option<Position> {
+        self.lineage.as_ref()?.position
+    }
+
+    pub(crate) fn seen(&self) -> Option<&Seen> {
+        self.lineage.as_ref()?.seen.as_ref()
+    }
+
+    /// Returns the date, unless the store has received the backup before that.
+    pub(crate) fn made_ms(&self) -> i64 {
+        self.stored_ms.filter(|ms| ms.saturating_add(SKEW_MS) < self.created_ms).unwrap_or(self.created_ms)
+    }
+
     /// Describes a file or folder by its name and its age.
     fn unread(path: &str, stored: Stored) -> Listed {
         Listed {
@@ -108,6 +168,8 @@ impl Listed {
             purpose: Purpose::of_name(path),
             artifact: None,
             flaw: None,
+            stored_ms: Some(stored.modified_ms),
+            lineage: None,
         }
     }
 
@@ -145,7 +207,7 @@ impl Listed {
     }
 
     fn with_manifest(self, manifest: Manifest, archive: Option<Stored>) -> Listed {
-        let Manifest { artifact, created_ms, ensemble, purpose } = manifest;
+        let Manifest { artifact, created_ms, ensemble, purpose, lineage } = manifest;
         let size_bytes = artifact.size_bytes;
         let listed = Listed {
             created_ms,
@@ -155,6 +217,7 @@ impl Listed {
             zxid: Some(artifact.zxid.clone()),
             purpose: purpose.unwrap_or(self.purpose),
             artifact: Some(artifact),
+            lineage,
             ..self
         };
         match archive.map(|archive| archive.size_bytes) {
@@ -167,7 +230,6 @@ impl Listed {
     }
 }
 
-fn oldest_first(mut all: Vec<Listed>) -> Vec<Listed> {
-    all.sort_unstable_by(|one, other| (one.created_ms, &one.path).cmp(&(other.created_ms, &other.path)));
-    all
+fn oldest_first(all: Vec<Listed>) -> Vec<Listed> {
+    history::oldest_first(all, Timestamp::now().as_millisecond())
 }

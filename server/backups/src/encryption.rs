@@ -1,10 +1,15 @@
 //! Encryption of whole archives in the format of age, so that the `age` program can open them.
 #![expect(deprecated, reason = "age-keygen creates X25519 keys by default")]
 
+use std::collections::BTreeSet;
+use std::fmt;
 use std::io::{self, BufReader, Cursor, Read};
+use std::num::ParseIntError;
 use std::sync::Arc;
 
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
+use aws_lc_rs::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, ErrorKind};
 
@@ -18,7 +23,14 @@ pub struct Keys {
     secret: Vec<Arc<dyn Identity + Send + Sync>>,
     public: Vec<Arc<dyn Recipient + Send + Sync>>,
     post_quantum: usize,
+    /// The public keys of the key file.
+    named: BTreeSet<String>,
 }
+
+/// A hash of the public keys in a key file. It is not secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct KeysId(pub(crate) u64);
 
 impl Keys {
     /// Reads one secret or public key per line. Empty lines and comments are ignored.
@@ -26,15 +38,20 @@ impl Keys {
         let invalid = |what: &str| {
             Error::new(ErrorKind::WrongKey, format!("{what} has no age key: use the output of age-keygen"))
         };
-        let mut keys = Keys { secret: Vec::new(), public: Vec::new(), post_quantum: 0 };
+        let mut keys =
+            Keys { secret: Vec::new(), public: Vec::new(), post_quantum: 0, named: BTreeSet::new() };
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-            if let Ok(secret) = line.parse() {
+            if let Ok(secret) = line.parse::<x25519::Identity>() {
+                keys.named.insert(secret.to_public().to_string());
                 keys.add_classic(secret);
-            } else if let Ok(secret) = line.parse() {
+            } else if let Ok(secret) = line.parse::<pq::Identity>() {
+                keys.named.insert(secret.to_public().to_string());
                 keys.add_post_quantum(secret);
             } else if let Ok(public) = line.parse::<x25519::Recipient>() {
+                keys.named.insert(public.to_string());
                 keys.public.push(Arc::new(public));
             } else if let Ok(public) = line.parse::<pq::Recipient>() {
+                keys.named.insert(public.to_string());
                 keys.public.push(Arc::new(public));
                 keys.post_quantum += 1;
             } else if !line.is_empty() && !line.starts_with('#') {
@@ -59,6 +76,18 @@ impl Keys {
         Ok(self)
     }
 
+    /// The result depends neither on the order of the keys, nor on whether the file has their secret parts.
+    pub fn id(&self) -> KeysId {
+        let hash =
+            digest(&SHA256, Vec::from_iter(self.named.iter().map(String::as_str)).join("\n").as_bytes());
+        KeysId(u64::from_be_bytes(std::array::from_fn(|at| hash.as_ref()[at])))
+    }
+
+    /// Whether the key file has the secret part of each key.
+    pub(crate) fn are_all_secret(&self) -> bool {
+        self.secret.len() >= self.named.len()
+    }
+
     pub(crate) fn encryptor(&self) -> io::Result<Encryptor> {
         Encryptor::with_recipients(self.public.iter().map(|key| &**key as &dyn Recipient))
             .map_err(io::Error::other)
@@ -73,6 +102,26 @@ impl Keys {
         self.public.push(Arc::new(secret.to_public()));
         self.secret.push(Arc::new(secret));
         self.post_quantum += 1;
+    }
+}
+
+impl fmt::Display for KeysId {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{:016x}", self.0)
+    }
+}
+
+impl From<KeysId> for String {
+    fn from(id: KeysId) -> String {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for KeysId {
+    type Error = ParseIntError;
+
+    fn try_from(text: String) -> Result<KeysId, ParseIntError> {
+        u64::from_str_radix(&text, 16).map(KeysId)
     }
 }
 
@@ -172,6 +221,7 @@ mod tests {
         let both = Keys::parse(&both).unwrap();
         for public in [classic.to_public().to_string(), new.to_public().to_string()] {
             let [writer, later] = [(); 2].map(|()| Keys::parse(&public).unwrap().for_backup().unwrap());
+            assert!(writer.id() == later.id() && writer.id() != both.id());
             let stored = encrypt(&writer);
             assert_eq!(decrypt(&stored, &writer).unwrap(), "tree");
             assert_eq!(decrypt(&stored, &both).unwrap(), "tree");
@@ -180,6 +230,8 @@ mod tests {
                 assert_eq!(decrypt(bad, &both), Err(ErrorKind::Corrupt));
             }
         }
+        let public = format!("{}\n{}", new.to_public(), classic.to_public());
+        assert_eq!(Keys::parse(&public).unwrap().id(), both.id());
         assert!(both.for_backup().is_err());
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::catalog::{FlawKind, Listed};
 use crate::error::{Error, ErrorKind};
+use crate::history::{is_newer, newest_candidates};
 use crate::manifest::Purpose;
 
 /// The number of doubtful entries in a message, which must fit into the report of a Job.
@@ -16,19 +17,36 @@ const NAMED_MAX: usize = 5;
 ///
 /// # Errors
 /// [`ErrorKind::LatestUnclear`], with the candidates.
-pub fn latest<'a>(listing: &'a [Listed], ensemble: &str) -> Result<Option<&'a Listed>, Error> {
+pub fn latest<'a>(listing: &'a [Listed], ensemble: &str, now_ms: i64) -> Result<Option<&'a Listed>, Error> {
+    choose(listing, ensemble, now_ms, |_| None)
+}
+
+/// Like [`latest`]. `settle` may choose among backups that their manifests do not order.
+pub(crate) fn choose<'a>(
+    listing: &'a [Listed],
+    ensemble: &str,
+    now_ms: i64,
+    settle: impl Fn(&[&Listed]) -> Option<usize>,
+) -> Result<Option<&'a Listed>, Error> {
     let (mut doubtful, usable): (Vec<_>, Vec<_>) =
         possibly_of(listing, ensemble).partition(|entry| objection(entry).is_some());
-    let newest = usable.into_iter().max_by_key(|entry| (entry.created_ms, &entry.path));
-    doubtful.retain(|entry| newest.is_none_or(|newest| may_supersede(entry, newest)));
-    if doubtful.is_empty() {
-        return Ok(newest);
+    let mut newest = newest_candidates(usable, now_ms);
+    if newest.len() > 1 {
+        newest = settle(&newest).map_or(newest.clone(), |at| vec![newest[at]]);
+    }
+    doubtful.retain(|entry| newest.iter().all(|newest| may_supersede(entry, newest, now_ms)));
+    if doubtful.is_empty() && newest.len() <= 1 {
+        return Ok(newest.pop());
     }
     doubtful.sort_by_key(|entry| std::cmp::Reverse(entry.created_ms));
     let describe = |entry: &&Listed| format!("{} ({})", entry.path, objection(entry).unwrap_or_default());
     let mut candidates: Vec<_> = doubtful.iter().take(NAMED_MAX).map(describe).collect();
     candidates.extend((doubtful.len() > NAMED_MAX).then(|| format!("{} more", doubtful.len() - NAMED_MAX)));
-    candidates.extend(newest.map(|newest| format!("{} (the newest regular backup)", newest.path)));
+    let rank = match newest.len() {
+        1 => "the newest regular backup",
+        _ => "its order is unknown, as after a wrong clock or a rollback of all disks",
+    };
+    candidates.extend(newest.iter().take(NAMED_MAX).map(|newest| format!("{} ({rank})", newest.path)));
     let message = format!(
         "cannot choose the latest backup of {ensemble}: name one archive instead, or repair or remove the doubtful ones. \
          The candidates, the newest first: {}",
@@ -69,11 +87,14 @@ fn objection(entry: &Listed) -> Option<&str> {
 }
 
 /// Whether a doubtful entry could be a later backup than `newest`.
-fn may_supersede(entry: &Listed, newest: &Listed) -> bool {
+fn may_supersede(entry: &Listed, newest: &Listed, now_ms: i64) -> bool {
     entry.purpose == Purpose::Regular
         && !entry.is_nested()
         && entry.flaw_kind() != Some(FlawKind::Unfinished)
-        && entry.created_ms >= newest.created_ms
+        && match entry.artifact {
+            Some(_) => !is_newer(newest, entry, now_ms),
+            None => entry.made_ms() >= newest.made_ms().min(now_ms),
+        }
 }
 
 #[cfg(test)]
@@ -101,6 +122,8 @@ mod tests {
             zxid: None,
             purpose: purposes.into_iter().find(|(word, _)| has(word)).map_or(Purpose::Regular, |(_, it)| it),
             artifact: None,
+            stored_ms: None,
+            lineage: None,
             flaw: flaws
                 .into_iter()
                 .find(|(word, _)| has(word))
@@ -111,7 +134,7 @@ mod tests {
     /// `names` are the entries, the oldest first.
     fn choose(names: &str) -> Result<Option<String>, Error> {
         let listing: Vec<_> = (0..).zip(names.split_whitespace()).map(entry).collect();
-        Ok(latest(&listing, "shop/zk")?.map(|chosen| chosen.path[33..].to_owned()))
+        Ok(latest(&listing, "shop/zk", 1_000)?.map(|chosen| chosen.path[33..].to_owned()))
     }
 
     #[test]

@@ -6,19 +6,21 @@
 
 mod chain;
 mod directory;
+mod loads;
 mod name;
 mod pending;
-mod periods;
 mod pruning;
 mod reader;
 mod store;
 #[cfg(test)]
 mod tests;
 
-pub use chain::{Chain, Chunk, Foundation};
-pub use name::{ChainId, ChunkName, Position};
+pub use chain::{Chain, Chunk};
+pub use name::{ChainId, ChunkName, Note, Position};
 pub use pending::{EncryptedChunk, Page, Pending};
-pub use periods::{Base, Period, list_periods, periods};
 pub use pruning::{Pruned, Pruning, prune_log};
-pub use reader::{ChainReader, Record};
-pub use store::LogStore;
+pub use reader::Record;
+pub(crate) use reader::{Loaded, Records};
+pub use store::{LogStore, list_periods};
+
+pub use crate::history::Period;

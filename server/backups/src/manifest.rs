@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use zke_storage::ArchiveHeader;
 
 use crate::archive::Verified;
+use crate::history::Lineage;
 
 /// The description of an archive that was read from end to end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +73,7 @@ pub struct Details {
     pub znodes: Option<u64>,
     pub memory_bytes: Option<u64>,
     pub replayed: Option<Box<Replayed>>,
+    pub lineage: Option<Lineage>,
 }
 
 /// The record that an archive was read back. An archive without it is not a backup.
@@ -87,6 +89,8 @@ pub struct Manifest {
     /// Absent if the server or the operator was of 0.2.0 or earlier: see [`Purpose::of_name`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub purpose: Option<Purpose>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
 }
 
 impl From<&Verified> for Artifact {
@@ -118,7 +122,7 @@ impl Manifest {
 
     /// Describes the archive with the name `file` in the folder of its ensemble.
     pub fn new(verified: &Verified, file: &str, details: Details) -> Manifest {
-        let (header, Details { ensemble, purpose, znodes, memory_bytes, replayed }) =
+        let (header, Details { ensemble, purpose, znodes, memory_bytes, replayed, lineage }) =
             (&verified.header, details);
         let path = format!("{}/{file}", header.ensemble);
         Manifest {
@@ -126,6 +130,7 @@ impl Manifest {
             created_ms: header.created_ms,
             ensemble: ensemble.or_else(|| ensemble_in(header)),
             purpose,
+            lineage,
         }
     }
 

@@ -2,10 +2,12 @@
 //!
 //! A result is returned only after the replay has reached a seal with the digest that the ensemble has recorded. A replay
 //! stays within one [`Period`](crate::log::Period), so it never crosses a gap, a restore or a recovery. It holds one tree,
-//! and streams the log. `timeline` chooses what is read, and `cursor` applies it. Both are pure.
+//! and streams the log. [`history`](crate::history) chooses what is read, `attempts` tries its ways, and `cursor` applies
+//! the entries.
 
+mod attempts;
 mod cursor;
-mod timeline;
+mod time_check;
 
 use std::io::Read as _;
 use std::path::Path;
@@ -14,24 +16,24 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use zke_storage::{ArchiveHeader, LogId};
-use zke_tree::{SnapshotReader, State};
+use zke_tree::{EnsembleId, SnapshotReader, State};
 use zke_wire::Zxid;
 
+pub(crate) use self::attempts::{Shelf, replay};
 pub use self::cursor::{Cursor, Step, Watcher};
-pub use self::timeline::{Plan, Timeline};
 use crate::access::Access;
 use crate::archive::Archive;
 use crate::catalog::{Listed, list};
 use crate::error::{Error, ErrorKind};
+use crate::history::stored_epoch;
+pub use crate::history::{Plan, Timeline};
 use crate::location::{Location, is_archive, is_ensemble_folder};
-use crate::log::{Chain, LogStore};
+use crate::log::{Chain, ChainId, Chunk, Loaded, LogStore};
 use crate::moment::Moment;
 
 /// The longest useful wait for a moment: two seals of an idle ensemble, and their upload.
 pub const WAIT_MAX: Duration = Duration::from_secs(150);
 const POLL: Duration = Duration::from_secs(2);
-/// The number of backups from which a replay is tried. Each attempt takes longer than the one before.
-const BASES_MAX: usize = 3;
 const STEP_BYTES: usize = 256 << 10;
 
 /// The backups and the archived log at one destination.
@@ -99,9 +101,19 @@ impl<'a> Past<'a> {
         &self.destination
     }
 
-    pub fn timeline(&self) -> Result<Timeline, Error> {
-        let timeline = Timeline::new(&self.listing, &self.chains, self.of.as_deref(), self.named.as_deref());
-        timeline.map_err(|error| Error::new(error.kind, format!("{} {error}", self.destination)))
+    /// Returns the highest epoch at the destination.
+    pub fn epoch(&self) -> u64 {
+        stored_epoch(&self.listing, &self.chains)
+    }
+
+    /// Returns the timeline of the ensemble. A moment that names a chain needs no `of`.
+    pub fn timeline(&self, moment: Moment) -> Result<Timeline<'_>, Error> {
+        let chain =
+            self.chains.iter().find(|chain| matches!(moment, Moment::ZxidIn(_, id) if id == chain.id));
+        let of = self.of.clone().or(chain.map(|chain| chain.ensemble.to_string()));
+        let now_ms = Timestamp::now().as_millisecond();
+        Timeline::new(&self.listing, &self.chains, of.as_deref(), self.named.as_deref(), now_ms)
+            .map_err(|error| Error::new(error.kind, format!("{} {error}", self.destination)))
     }
 
     /// Chooses the way to a moment. Waits up to `wait` for one that the archiver is about to store.
@@ -109,9 +121,9 @@ impl<'a> Past<'a> {
         let (begun, asked_ms) = (Instant::now(), Timestamp::now().as_millisecond());
         let mut has_waited = false;
         loop {
-            let timeline = self.timeline()?;
+            let timeline = self.timeline(until)?;
             let plan = timeline.plan(until);
-            let patience = timeline.patience(until, asked_ms).min(wait);
+            let patience = timeline.patience(until, asked_ms, WAIT_MAX).min(wait);
             if plan.is_ok() || begun.elapsed() >= patience {
                 return plan;
             }
@@ -122,6 +134,7 @@ impl<'a> Past<'a> {
                     patience.as_secs()
                 )));
             }
+            drop(timeline);
             thread::sleep(POLL);
             self.chains = self.store.chains()?;
         }
@@ -136,28 +149,12 @@ impl<'a> Past<'a> {
         watch: &mut Watcher<'_>,
         mut read: impl FnMut(Tree<'_>) -> Result<T, Error>,
     ) -> Result<(T, Reached), Error> {
-        use ErrorKind::{ChecksumMismatch, Corrupt, DigestMismatch, NotFound};
-        let (mut base, mut older) = (&plan.base, plan.older.iter().take(BASES_MAX - 1));
-        loop {
-            let error = match self.load(base, plan.until) {
-                Ok(loaded) => match self.apply(plan, loaded, watch, &mut read) {
-                    Err(error) if error.kind == DigestMismatch => error,
-                    result => return result,
-                },
-                Err(error) if matches!(error.kind, Corrupt | ChecksumMismatch | ErrorKind::NotCovered) => {
-                    error
-                }
-                Err(error) if error.kind == NotFound => vanished(error),
-                Err(error) => return Err(error),
-            };
-            let Some(next) = older.next() else { return Err(error) };
-            (self.tell)(Notice::Note(format!("beginning with the earlier backup {}: {error}", next.path)));
-            base = next;
-        }
+        replay(self, plan, watch, &mut read)
     }
+}
 
-    /// Loads a backup with its sessions and marks, which the entries after it need.
-    fn load(&self, base: &Listed, until: Moment) -> Result<(State, ArchiveHeader), Error> {
+impl Shelf for Past<'_> {
+    fn load(&self, base: &Listed) -> Result<(State, ArchiveHeader), Error> {
         let location = self.destination.join(&base.path);
         (self.tell)(Notice::Progress(format!("loading {location}")));
         let mut archive = Archive::open(&location, &self.access)?;
@@ -168,48 +165,15 @@ impl<'a> Past<'a> {
             reader.feed(&buffer[..len]).map_err(unreadable)?;
         }
         let header = archive.finish(base.sha256())?.header;
-        let state = reader.finish().map_err(unreadable)?;
-        if matches!(until, Moment::Time(time_ms) if state.now().wall_ms > time_ms) {
-            let written = Moment::Time(state.now().wall_ms);
-            let message = format!("cannot replay until {until}: {location} already has a write of {written}");
-            return Err(Error::new(ErrorKind::NotCovered, message));
-        }
-        Ok((state, header))
+        Ok((reader.finish().map_err(unreadable)?, header))
     }
 
-    fn apply<T>(
-        &self,
-        plan: &Plan,
-        (mut state, base): (State, ArchiveHeader),
-        watch: &mut Watcher<'_>,
-        read: &mut impl FnMut(Tree<'_>) -> Result<T, Error>,
-    ) -> Result<(T, Reached), Error> {
-        let Some(period) = &plan.period else {
-            let reached = Reached { zxid: base.zxid, time_ms: base.created_ms, entries: 0 };
-            return Ok((read(Tree::new(&mut state, base))?, reached));
-        };
-        let chain =
-            self.chains.iter().find(|chain| (chain.ensemble, chain.id) == (period.ensemble_id, period.chain));
-        let log = chain.into_iter().flat_map(|chain| self.store.read(chain, base.last.index));
-        let mut cursor = Cursor::new(state, log.map(|record| record.map_err(vanished)), period.until_index);
-        let end = match plan.until {
-            Moment::Latest => Moment::Time(period.until_ms),
-            until => until,
-        };
-        let mut watch = |step: Step<'_>| {
-            if let Step::Sealed(seal) = step {
-                let time = Moment::Time(seal.time_ms);
-                (self.tell)(Notice::Progress(format!("replayed up to {time}, zxid {}, of {end}", seal.zxid)));
-            }
-            watch(step)
-        };
-        watch(Step::Loaded)?;
-        cursor.advance(plan.until, &mut watch)?;
-        let zxid = cursor.state().last_zxid();
-        let time_ms = if let Moment::Time(time_ms) = end { time_ms } else { cursor.state().now().wall_ms };
-        let result = read(Tree::new(cursor.state(), base.clone()))?;
-        let entries = cursor.check(&mut watch)?.0 - base.last.index;
-        Ok((result, Reached { zxid, time_ms, entries }))
+    fn load_each(&self, ensemble: EnsembleId, chunks: Vec<(ChainId, Chunk)>) -> impl Iterator<Item = Loaded> {
+        self.store.load_each(ensemble, chunks)
+    }
+
+    fn tell(&self, notice: Notice) {
+        (self.tell)(notice);
     }
 }
 
@@ -245,13 +209,8 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// Converts the error for a file that was deleted after the listing. `NotFound` would mean that no backup exists.
-fn vanished(error: Error) -> Error {
-    if error.kind == ErrorKind::NotFound { Error { kind: ErrorKind::NotCovered, ..error } } else { error }
-}
-
 /// Returns the destination, and the path below it if `location` is an archive.
-fn split(location: &Location) -> Result<(Location, Option<String>), Error> {
+pub fn split(location: &Location) -> Result<(Location, Option<String>), Error> {
     let text = location.to_string();
     if !is_archive(&text) {
         return Ok((location.clone(), None));

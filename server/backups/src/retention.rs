@@ -1,6 +1,7 @@
 //! Decides which backups of a listing are old enough to be deleted. Pure.
 //!
 //! Each ensemble is counted alone, and always keeps its newest backup. A file with a flaw is neither counted nor deleted.
+//! Only backups that are known to be newer displace another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +10,7 @@ use jiff::{Span, SpanRelativeTo};
 
 use crate::catalog::Listed;
 use crate::error::{Error, ErrorKind};
+use crate::history::{is_newer, oldest_first};
 use crate::manifest::Purpose;
 
 /// The time for which the result of a replay is kept: its restore may wait for consent over a weekend.
@@ -56,40 +58,49 @@ impl Retention {
     /// Returns the fate of each selected backup. The listing and the result have the oldest first.
     pub fn apply<'a>(&self, listing: &'a [Listed], now_ms: i64) -> Result<Vec<(&'a Listed, Fate)>, Error> {
         self.check()?;
-        let (mut counts, mut ids, mut fates) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
-        for backup in self.select(listing)?.into_iter().rev() {
-            let protected = |reason: &str| Fate::Protected(reason.to_owned());
-            let age_ms = now_ms.saturating_sub(backup.created_ms);
-            let fate = if backup.is_nested() {
-                protected("it belongs to a destination below this one")
-            } else if let Some(flaw) = &backup.flaw {
-                protected(&flaw.message)
-            } else if age_ms < 0 {
-                protected("its time is in the future")
-            } else {
-                let is_regular = backup.purpose == Purpose::Regular;
-                let count = counts.entry(backup.owner()).or_insert(0);
-                let newer = *count;
-                *count += u32::from(is_regular);
-                let is_last_of_id = is_regular && ids.insert(&backup.ensemble_id);
-                match backup.purpose {
-                    Purpose::Replay if age_ms <= REPLAY_KEPT_MS => {
-                        protected("it is the result of a recent replay")
-                    }
-                    _ if self.keeps(newer, age_ms) => Fate::Kept,
-                    _ if newer == 0 => protected("its ensemble has no newer backup"),
-                    _ if self.include_protected => Fate::Expired,
-                    _ if is_last_of_id => protected("it is the last backup of its ensemble id"),
-                    Purpose::Regular | Purpose::Replay => Fate::Expired,
-                    Purpose::Safety => protected("it is a safety backup"),
-                    Purpose::LostWrites => protected("it holds lost writes"),
-                    Purpose::Unknown => protected("a newer version has made it for a special purpose"),
-                }
-            };
-            fates.push((backup, fate));
+        let (selected, mut owners) = (self.select(listing)?, BTreeMap::<_, Vec<_>>::new());
+        for backup in selected.iter().filter(|backup| !backup.is_nested() && backup.flaw.is_none()) {
+            owners.entry(backup.owner()).or_default().push(*backup);
         }
-        fates.reverse();
-        Ok(fates)
+        let mut fates = BTreeMap::new();
+        for own in owners.into_values().map(|own| oldest_first(own, now_ms)) {
+            for (at, time_ms) in times_ms(&own, now_ms).into_iter().enumerate() {
+                let age_ms = now_ms.saturating_sub(time_ms);
+                fates.insert(&own[at].path, self.fate(own[at], &own[at + 1..], age_ms, now_ms));
+            }
+        }
+        let fate = |backup: &'a Listed| {
+            let flaw = backup.flaw.as_ref().filter(|_| !backup.is_nested());
+            let reason = flaw.map_or("it belongs to a destination below this one", |flaw| &flaw.message);
+            (backup, fates.remove(&backup.path).unwrap_or_else(|| Fate::Protected(reason.to_owned())))
+        };
+        Ok(selected.into_iter().map(fate).collect())
+    }
+
+    /// `later` are the backups of the same ensemble that may be newer.
+    fn fate(&self, backup: &Listed, later: &[&Listed], age_ms: i64, now_ms: i64) -> Fate {
+        let protected = |reason: &str| Fate::Protected(reason.to_owned());
+        let regular = || later.iter().filter(|other| other.purpose == Purpose::Regular);
+        let newer = || regular().filter(|other| is_newer(other, backup, now_ms));
+        let count = newer().take(self.keep_last.unwrap_or(1) as usize).count() as u32;
+        let is_last_of_id = || {
+            backup.purpose == Purpose::Regular
+                && !newer().any(|other| other.ensemble_id == backup.ensemble_id)
+        };
+        match backup.purpose {
+            Purpose::Replay if age_ms <= REPLAY_KEPT_MS => protected("it is the result of a recent replay"),
+            _ if count == 0 && regular().next().is_some() => protected(
+                "no other backup is known to be newer, as after a wrong clock or a rollback of all disks",
+            ),
+            _ if self.keeps(count, age_ms) => Fate::Kept,
+            _ if count == 0 => protected("its ensemble has no newer backup"),
+            _ if self.include_protected => Fate::Expired,
+            _ if is_last_of_id() => protected("it is the last backup of its ensemble id"),
+            Purpose::Regular | Purpose::Replay => Fate::Expired,
+            Purpose::Safety => protected("it is a safety backup"),
+            Purpose::LostWrites => protected("it holds lost writes"),
+            Purpose::Unknown => protected("a newer version has made it for a special purpose"),
+        }
     }
 
     /// Returns the paths of the results of replays that no restore needs any more, for the ensemble with this id.
@@ -124,6 +135,23 @@ impl Retention {
     }
 }
 
+/// Returns the times from which the ages of sorted backups count. A date in the future is replaced by that of the next
+/// backup, and no backup is older than one before it.
+fn times_ms(backups: &[&Listed], now_ms: i64) -> Vec<i64> {
+    let is_past = |time_ms: &i64| *time_ms <= now_ms;
+    let (mut times, mut latest_ms) = (Vec::new(), i64::MIN);
+    for backup in backups {
+        latest_ms = latest_ms.max(Some(backup.made_ms()).filter(is_past).unwrap_or(i64::MIN));
+        times.push(backup.created_ms.max(latest_ms));
+    }
+    let mut next_ms = now_ms;
+    for time_ms in times.iter_mut().rev() {
+        next_ms = Some(*time_ms).filter(is_past).unwrap_or(next_ms);
+        *time_ms = next_ms;
+    }
+    times
+}
+
 fn refusal(reason: &str) -> Error {
     Error::new(ErrorKind::InvalidRequest, format!("nothing was deleted: {reason}"))
 }
@@ -150,6 +178,8 @@ mod tests {
             purpose: Purpose::Regular,
             artifact: None,
             flaw: None,
+            stored_ms: None,
+            lineage: None,
         }
     }
 
@@ -187,12 +217,12 @@ mod tests {
             let plain = backup(time, "a/zk", 2);
             [
                 Listed { purpose: Purpose::Safety, ..plain.clone() },
-                Listed { flaw: flaw.clone(), ..plain.clone() },
+                Listed { flaw: flaw.clone(), path: format!("{time}.zks"), ..plain.clone() },
                 Listed { path: format!("other/{}", plain.path), ..plain },
             ]
         };
         let regular = [(2, 1), (3, 1), (4, 2), (5, 2)].map(|(time, id)| backup(time, "a/zk", id));
-        let listing = [&special(1)[..], &regular, &special(6), &[backup(99, "a/zk", 2)]].concat();
+        let listing = [&special(1)[..], &regular, &special(6)].concat();
         assert_eq!(expired(keep(Some(1), None), &listing), Some(vec![2, 4]));
         assert_eq!(
             expired(Retention { include_protected: true, ..keep(Some(1), None) }, &listing),

@@ -8,12 +8,15 @@ mod backup;
 mod blank_member;
 mod check;
 mod directories;
+mod earlier_epochs;
 mod export;
 mod file;
 mod import;
 mod inspect;
 mod latest;
+mod lineage;
 mod list;
+mod log_source;
 mod member;
 mod prune;
 mod reach;
@@ -147,4 +150,8 @@ fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn now_ms() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }

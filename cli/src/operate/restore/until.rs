@@ -6,7 +6,7 @@ use std::fs::File;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 use tempfile::NamedTempFile;
-use zke_backups::replay::WAIT_MAX;
+use zke_backups::replay::{Past, Plan, WAIT_MAX};
 use zke_backups::{Error, Moment, Writer, is_archive};
 
 use super::Restore;
@@ -29,18 +29,24 @@ pub struct Replayed {
     pub sha256: String,
     /// The spec that the backup has recorded, or null.
     pub record: Value,
+    /// The highest epoch at the destination.
+    pub epoch: u64,
 }
 
 /// Makes `asked` name a source that a manifest can have: the schedule, a ZkBackup or an archive.
 pub async fn choose(place: &ConnectOptions, asked: &mut Restore, until: Moment) -> Result<()> {
     if asked.backup.as_deref().is_some_and(|backup| is_object_name(backup) || is_archive(backup)) {
-        return match asked.of {
-            Some(_) => {
-                Err(Exit::Usage
-                    .because("a backup belongs to one ensemble: remove --of, or name a destination"))
-            }
-            None => Ok(()),
-        };
+        if asked.of.is_some() {
+            return Err(
+                Exit::Usage.because("a backup belongs to one ensemble: remove --of, or name a destination")
+            );
+        }
+        if let Moment::ZxidIn(zxid, _) = until {
+            let log = ArchivedLog::find(place, asked.backup.as_deref(), None, &asked.bucket).await?;
+            log.read(move |past, _| expect_selected(past, until, Moment::Zxid(zxid))).await?;
+            asked.until = Some(Moment::Zxid(zxid));
+        }
+        return Ok(());
     }
     let (destination, own) = match (&asked.backup, &asked.new.to) {
         (Some(address), Some(_)) => (Destination::named(address, &asked.bucket)?, None),
@@ -54,7 +60,9 @@ pub async fn choose(place: &ConnectOptions, asked: &mut Restore, until: Moment) 
                 found => found?,
             };
             let own = managed.full_name();
-            let is_usual = asked.of.as_ref().is_none_or(|of| *of == own)
+            // A manifest cannot name a chain, so it names a backup of that history.
+            let is_usual = !matches!(until, Moment::ZxidIn(..))
+                && asked.of.as_ref().is_none_or(|of| *of == own)
                 && (asked.bucket.settings == BucketSettings::default()
                     || asked.whole.safety_backup_to.is_some());
             let destination = match address {
@@ -70,9 +78,22 @@ pub async fn choose(place: &ConnectOptions, asked: &mut Restore, until: Moment) 
         }
     };
     let log = ArchivedLog::at(place, &destination, asked.of.clone().or(own)).await?;
-    let base = log.read(move |past, _| Ok(past.plan(until, WAIT_MAX)?.base.path)).await?;
-    (asked.backup, asked.bucket) = (Some(destination.address.join(&base).to_string()), destination.bucket);
+    let Plan { source, until, .. } = log.read(move |past, _| Ok(past.plan(until, WAIT_MAX)?)).await?;
+    asked.until = Some(until);
+    (asked.backup, asked.bucket) = (Some(destination.address.join(&source).to_string()), destination.bucket);
     Ok(())
+}
+
+/// Checks that the named backup selects the history of `until`, so that `plain` means the same.
+fn expect_selected(past: &mut Past<'_>, until: Moment, plain: Moment) -> Result<()> {
+    let [wanted, selected] =
+        [past.plan(until, WAIT_MAX)?, past.plan(plain, WAIT_MAX)?].map(|plan| plan.source);
+    if wanted == selected {
+        return Ok(());
+    }
+    let wanted = past.destination().join(&wanted);
+    Err(Exit::Usage
+        .because(format!("the backup belongs to another history than {until}: name {wanted} instead")))
 }
 
 pub async fn replay(place: &ConnectOptions, asked: &Restore, until: Moment) -> Result<Replayed> {
@@ -93,8 +114,8 @@ pub async fn replay(place: &ConnectOptions, asked: &Restore, until: Moment) -> R
             |error| Error::io(format_args!("write {} (TMPDIR chooses its folder)", path.display()), &error);
         Ok((write().map_err(failed)?.1, tree.header.spec))
     });
-    let (sha256, spec) = interruptible(replay).await?;
-    Ok(Replayed { file, sha256, record: spec.and_then(|spec| spec.parse().ok()).unwrap_or_default() })
+    let ((sha256, spec), epoch) = interruptible(replay).await?;
+    Ok(Replayed { file, sha256, epoch, record: spec.and_then(|spec| spec.parse().ok()).unwrap_or_default() })
 }
 
 /// Names the moment that the Job of a ZkRestore has reached.

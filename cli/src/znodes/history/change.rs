@@ -301,17 +301,38 @@ mod tests {
         recorder.take().split_off(1)
     }
 
+    /// Applies steps such as `+/a/b` and `-/a/b`. A digit before the sign is the session of a deletion. Returns the root
+    /// and the size of the largest series, and the path of its first deletion.
+    fn largest(steps: &str) -> (String, u64, String) {
+        let steps = Vec::from_iter(steps.split(' ').map(|step| step.split_at(step.find('/').unwrap())));
+        let op = |&(sign, path): &(&str, &str)| match sign {
+            "+" => create(path, 0),
+            _ => WriteOp::Delete { path: path.into(), version: -1 },
+        };
+        let mut changes = record(Vec::new(), steps.iter().map(op).map(write).collect());
+        let (mut deletions, chain) = (super::super::Deletions::default(), "0".repeat(20).parse().unwrap());
+        for (change, (sign, _)) in changes.iter_mut().zip(steps) {
+            change.session = sign.trim_end_matches('-').parse().ok().map(SessionId).or(change.session);
+            deletions.add(change, "/a", chain, true);
+        }
+        let largest = deletions.largest.unwrap();
+        let first = changes.iter().find(|change| change.zxid == largest.deleted.first.0).unwrap();
+        (largest.root, largest.deleted.znodes, first.path.clone())
+    }
+
     #[test]
-    fn the_advice_names_a_deleted_subtree_and_not_the_items_of_a_queue() {
-        let paths = ["/a/1", "/a/2", "/a/3", "/a/4", "/a/5", "/a/c/d/e", "/a/c/f", "/a/c/d", "/a/c"];
-        let creates = paths.iter().rev().map(|path| create(path, 0));
-        let deletes = paths.iter().map(|&path| WriteOp::Delete { path: path.into(), version: -1 });
-        let changes = record(Vec::new(), creates.chain(deletes).map(write).collect());
-        let mut deletions = super::super::Deletions::default();
-        changes.iter().for_each(|change| deletions.add(change, true));
-        let (advice, first) = (deletions.advice().unwrap(), changes[changes.len() - 4].zxid);
-        for part in ["is /a/c:", "4 znodes", &format!("'before {first}'")] {
-            assert!(advice.contains(part), "{advice}");
+    fn the_advice_names_the_first_deletion_of_a_subtree_or_of_an_emptied_directory() {
+        let queue = "+/a/1 -/a/1 +/a/2 -/a/2 +/a/3 -/a/3 +/a/4 -/a/4 +/a/5 -/a/5";
+        let tree = "+/a/c +/a/c/d +/a/c/d/e +/a/c/f +/a/c/g";
+        for (deletions, root, znodes, first) in [
+            ("-/a/c/d/e -/a/c/f -/a/c/d -/a/c/g -/a/c", "/a/c", 5, "/a/c/d/e"),
+            ("-/a/c/f -/a/c/g -/a/c/d/e -/a/c/d", "/a/c", 4, "/a/c/f"),
+            ("-/a/c/f +/a/log -/a/c/g", "/a/c", 2, "/a/c/f"),
+            ("1-/a/c/f 2-/a/c/d/e 2-/a/c/d 3-/a/c/g", "/a/c", 4, "/a/c/f"),
+            ("1-/a/c/f +/a/c/h 2-/a/c/g 2-/a/c/h", "/a/c", 2, "/a/c/g"),
+        ] {
+            let expected = (root.to_owned(), znodes, first.to_owned());
+            assert_eq!(largest(&format!("{queue} {tree} {deletions}")), expected, "{deletions}");
         }
     }
 

@@ -44,6 +44,13 @@ impl Bucket {
         Ok(objects)
     }
 
+    /// Returns the names of the folders directly below `folder`.
+    pub fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
+        let level =
+            self.call("list", folder, async |path| self.client().list_with_delimiter(Some(path)).await)?;
+        Ok(level.common_prefixes.iter().filter_map(|below| below.filename().map(str::to_owned)).collect())
+    }
+
     /// Calls `found` for each object at any depth below `folder`, until it returns false.
     pub fn visit(&self, folder: &str, found: &mut dyn FnMut(String, Stored) -> bool) -> Result<(), Error> {
         self.call("list", folder, async |path| {

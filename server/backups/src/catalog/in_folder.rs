@@ -20,6 +20,9 @@ use crate::manifest::Manifest;
 /// Maximum depth of folders. Each level holds a file descriptor, and a `subPath` has at most 100 names.
 const DEPTH_MAX: usize = 128;
 
+/// The time by which the clock that dates files can be behind the system's.
+const TICK_MS: i64 = 11;
+
 /// The treatment of symbolic links to files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Links {
@@ -150,6 +153,9 @@ fn open(folder: &File, name: &str, flags: OFlags) -> io::Result<File> {
 fn stored(stat: &Stat) -> Stored {
     Stored {
         size_bytes: stat.st_size.unsigned_abs(),
-        modified_ms: stat.st_mtime.saturating_add(1).saturating_mul(1_000),
+        modified_ms: stat
+            .st_mtime
+            .saturating_mul(1_000)
+            .saturating_add(stat.st_mtime_nsec as i64 / 1_000_000 + TICK_MS),
     }
 }

@@ -1,27 +1,34 @@
 //! Checks the content of the backups that make older ones dispensable. A listing alone misses a changed byte.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Read;
+
+use jiff::Timestamp;
 
 use super::{Flaw, FlawKind, Listed};
 use crate::checksum::Checksum;
+use crate::history::oldest_first;
 use crate::manifest::Purpose;
 
 /// Reads each ensemble's regular backups from the newest, until one has the checksum of its manifest. The others get a
 /// flaw. The oldest is never read, because it replaces no other. `open` returns the stored bytes of a path, or a message.
 pub fn check_newest<R: Read>(listing: &mut [Listed], open: impl Fn(&str) -> Result<R, String>) {
-    let owner = |backup: &Listed| backup.owner().map(str::to_owned);
-    let (mut oldest, mut proven) = (BTreeMap::new(), BTreeSet::new());
-    for (index, backup) in listing.iter().enumerate() {
-        oldest.entry(owner(backup)).or_insert(index);
+    let (mut owners, mut flaws) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    for backup in listing.iter() {
+        owners.entry(backup.owner()).or_default().push(backup);
     }
-    for (index, backup) in listing.iter_mut().enumerate().rev() {
-        let owner = owner(backup);
-        let counts = backup.flaw.is_none() && backup.purpose == Purpose::Regular && !backup.is_nested();
-        if counts && !proven.contains(&owner) && oldest.get(&owner) != Some(&index) {
-            backup.flaw = flaw(backup, open(&backup.path));
-            proven.extend(backup.flaw.is_none().then_some(owner));
-        }
+    for own in owners.into_values() {
+        let own = oldest_first(own, Timestamp::now().as_millisecond());
+        let counts = |backup: &&&Listed| {
+            backup.flaw.is_none() && backup.purpose == Purpose::Regular && !backup.is_nested()
+        };
+        let newest = own[1..].iter().rev().filter(counts);
+        flaws.extend(
+            newest.map_while(|backup| Some((backup.path.clone(), flaw(backup, open(&backup.path))?))),
+        );
+    }
+    for backup in listing {
+        backup.flaw = flaws.remove(&backup.path).or(backup.flaw.take());
     }
 }
 

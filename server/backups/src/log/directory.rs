@@ -2,8 +2,9 @@
 //!
 //! The folder has no lock, because several archivers and a deletion may use it at once.
 
-use std::fs::{self, DirEntry};
+use std::fs::{self, DirEntry, Metadata};
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, Mode, fstatvfs, renameat, unlinkat};
@@ -11,6 +12,7 @@ use rustix::io::Errno;
 use zke_storage::disk::links;
 use zke_storage::disk::owner::{self, Owner};
 
+use crate::bucket::Stored;
 use crate::location::{LOG_FOLDER, is_ensemble_folder};
 
 pub(super) const UNFINISHED_SUFFIX: &str = ".tmp";
@@ -52,8 +54,8 @@ pub(super) fn delete(destination: &Path, path: &str) -> io::Result<()> {
     }
 }
 
-/// Calls `found` with the path and the size of each file in the ensembles' folders whose paths begin with `prefix`.
-pub(super) fn visit(destination: &Path, prefix: &str, found: &mut dyn FnMut(&str, u64)) -> io::Result<()> {
+/// Calls `found` with the path, the size and the time of each file in the ensembles' folders whose paths begin with `prefix`.
+pub(super) fn visit(destination: &Path, prefix: &str, found: &mut dyn FnMut(&str, Stored)) -> io::Result<()> {
     for ensemble in entries(&destination.join(LOG_FOLDER))? {
         let ensemble = ensemble?.file_name().to_string_lossy().into_owned();
         let folder = format!("{LOG_FOLDER}/{ensemble}");
@@ -64,11 +66,17 @@ pub(super) fn visit(destination: &Path, prefix: &str, found: &mut dyn FnMut(&str
             let file = file?;
             match file.metadata() {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                metadata => found(&format!("{folder}/{}", file.file_name().display()), metadata?.len()),
+                metadata => found(&format!("{folder}/{}", file.file_name().display()), stored(&metadata?)),
             }
         }
     }
     Ok(())
+}
+
+fn stored(metadata: &Metadata) -> Stored {
+    let modified_ms =
+        metadata.mtime().saturating_mul(1_000).saturating_add(metadata.mtime_nsec() / 1_000_000);
+    Stored { size_bytes: metadata.len(), modified_ms }
 }
 
 /// Lists a folder. A missing one is empty.

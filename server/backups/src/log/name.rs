@@ -4,15 +4,20 @@ use std::fmt;
 use std::str::FromStr;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
 use zke_storage::{Entry, Payload};
 use zke_tree::EnsembleId;
 use zke_wire::Zxid;
 
+use crate::encryption::KeysId;
 use crate::error::{Error, ErrorKind};
 use crate::location::{CHUNK_SUFFIX, LOG_FOLDER};
 
+const NOTE_SUFFIX: &str = ".chain";
+
 /// The id of a chain. A later chain of an ensemble has a higher one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub struct ChainId {
     /// The time of the first chunk, or a later one if the clock was set back.
     pub began_ms: i64,
@@ -20,7 +25,8 @@ pub struct ChainId {
 }
 
 /// A place in one history. After a rollback of all disks, the same index has another fingerprint.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub struct Position {
     /// The index of the next entry.
     pub next: u64,
@@ -41,6 +47,17 @@ pub struct ChunkName {
     pub seal: Option<(u64, Zxid)>,
     /// Distinguishes the chunks of two archivers.
     pub random: u32,
+}
+
+/// The facts about a chain that its chunks do not have. They are the name of a file beside the chunks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Note {
+    /// The chains of an ensemble id that have the same number are copies of one log.
+    pub branch: i64,
+    /// The keys for which its chunks are encrypted.
+    pub keys: KeysId,
+    /// The index at which it began.
+    pub first: u64,
 }
 
 impl Position {
@@ -92,6 +109,58 @@ impl ChunkName {
         let name = ChunkName { first, end: Position { next, anchor, fingerprint }, time_ms, seal, random };
         let (ensemble, chain) = (ensemble.parse().ok()?, chain.parse().ok()?);
         (first.max(anchor) <= next && name.path(ensemble, chain) == path).then_some((ensemble, chain, name))
+    }
+}
+
+impl Note {
+    /// Returns the path below the destination.
+    pub(super) fn path(&self, ensemble: EnsembleId, chain: ChainId) -> String {
+        let Note { branch, keys, first } = self;
+        format!("{LOG_FOLDER}/{ensemble}/{chain}-{branch:x}-{keys}-{first:x}{NOTE_SUFFIX}")
+    }
+
+    /// Accepts only the results of [`Note::path`].
+    pub(super) fn parse(path: &str) -> Option<(EnsembleId, ChainId, Note)> {
+        let (ensemble, file) = path.strip_prefix(LOG_FOLDER)?.strip_prefix('/')?.split_once('/')?;
+        let (chain, numbers) = file.strip_suffix(NOTE_SUFFIX)?.split_once('-')?;
+        let [branch, keys, first] = hex_numbers(numbers)?;
+        let note = Note { branch: branch.try_into().ok()?, keys: KeysId(keys), first };
+        let (ensemble, chain) = (ensemble.parse().ok()?, chain.parse().ok()?);
+        (note.path(ensemble, chain) == path).then_some((ensemble, chain, note))
+    }
+}
+
+fn hex_numbers<const N: usize>(text: &str) -> Option<[u64; N]> {
+    let numbers = text.split('-').map(|hex| u64::from_str_radix(hex, 16).ok());
+    numbers.collect::<Option<Vec<_>>>()?.try_into().ok()
+}
+
+impl From<Position> for String {
+    fn from(Position { next, anchor, fingerprint }: Position) -> String {
+        format!("{next:x}-{anchor:x}-{fingerprint:x}")
+    }
+}
+
+impl TryFrom<String> for Position {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Position, &'static str> {
+        let [next, anchor, fingerprint] = hex_numbers(&text).ok_or("a position has three hex numbers")?;
+        Ok(Position { next, anchor, fingerprint })
+    }
+}
+
+impl From<ChainId> for String {
+    fn from(id: ChainId) -> String {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for ChainId {
+    type Error = Error;
+
+    fn try_from(text: String) -> Result<ChainId, Error> {
+        text.parse()
     }
 }
 

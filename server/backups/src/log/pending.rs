@@ -10,6 +10,7 @@ use zke_tree::EnsembleId;
 use super::name::{ChainId, ChunkName, Position};
 use crate::encryption::Keys;
 use crate::error::Error;
+use crate::history::Gap;
 
 /// The size at which a chunk is complete. An archiver holds it twice, and stores it with one request.
 const FULL_BYTES: usize = 8 << 20;
@@ -56,6 +57,25 @@ impl Page {
     }
 }
 
+impl Position {
+    /// Compares the entries before this position with those of a member. `None` if it has them. `read` returns the page at
+    /// an index, unless that entry is purged.
+    pub fn gap_in<E>(self, mut read: impl FnMut(u64) -> Result<Option<Page>, E>) -> Result<Option<Gap>, E> {
+        let mut position = Position::before(self.anchor);
+        loop {
+            let Some(page) = read(position.next)? else { return Ok(Some(Gap::Purged)) };
+            if page.seal.last.index < self.next.saturating_sub(1) {
+                return Ok(Some(Gap::OtherHistory));
+            }
+            let known = page.entries.partition_point(|entry| entry.id.index < self.next);
+            position = position.after(&page.entries[..known]);
+            if position.next == self.next {
+                return Ok((position != self).then_some(Gap::OtherHistory));
+            }
+        }
+    }
+}
+
 impl Pending {
     pub fn new(ensemble: EnsembleId, chain: ChainId, end: Position) -> Pending {
         let content = Vec::with_capacity(FULL_BYTES + SPARE_BYTES);
@@ -94,8 +114,18 @@ impl Pending {
 
     /// Moves the entries and the seal into a chunk. `None` if there are neither.
     pub fn cut(&mut self, keys: &Keys, random: u32) -> Result<Option<EncryptedChunk>, Error> {
+        let Some((name, header)) = self.describe(random) else { return Ok(None) };
+        let bytes =
+            encrypt(&header, &self.content, keys).map_err(|error| Error::io("encrypt a chunk", &error))?;
+        (self.first, self.seal) = (self.end.next, None);
+        self.content.clear();
+        Ok(Some(EncryptedChunk { name, path: header.name, bytes: bytes.into() }))
+    }
+
+    /// Returns the name and the header of the chunk that [`Pending::cut`] would make.
+    pub(crate) fn describe(&self, random: u32) -> Option<(ChunkName, ChunkHeader)> {
         if !self.has_entries() && self.seal.is_none() {
-            return Ok(None);
+            return None;
         }
         let name = ChunkName {
             first: self.first,
@@ -104,13 +134,10 @@ impl Pending {
             seal: self.seal.map(|seal| (seal.last.index, seal.zxid)),
             random,
         };
-        let header =
-            ChunkHeader { first: self.first, seal: self.seal, name: name.path(self.ensemble, self.chain) };
-        let bytes =
-            encrypt(&header, &self.content, keys).map_err(|error| Error::io("encrypt a chunk", &error))?;
-        (self.first, self.seal) = (self.end.next, None);
-        self.content.clear();
-        Ok(Some(EncryptedChunk { name, path: header.name, bytes: bytes.into() }))
+        Some((
+            name,
+            ChunkHeader { first: self.first, seal: self.seal, name: name.path(self.ensemble, self.chain) },
+        ))
     }
 }
 

@@ -1,25 +1,16 @@
 //! Deletes the chunks that no remaining backup needs.
-//!
-//! A backup needs all later chunks of each chain that may continue it. A chunk is earlier only if both its index and its
-//! time say so. A backup with a flaw counts too, because it may be repaired.
 
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::chain::{Chain, Chunk};
-use super::name::ChunkName;
-use super::store::{CAPTURE_MS_MAX, LogStore};
+use super::store::LogStore;
 use crate::access::Access;
 use crate::catalog::{Listed, list};
 use crate::error::Error;
+use crate::history::{GRACE_MS, unneeded};
 use crate::location::{LOG_FOLDER, Location, is_ensemble_folder};
-use crate::manifest::Purpose;
 use crate::retention::Retention;
-use crate::upload::SWEEP_AGE;
-
-/// The time for which chunks without a backup are kept: the first backup of their chain may still be running.
-const GRACE_MS: i64 = SWEEP_AGE.as_millis() as i64;
 
 /// The deletion of backups that precedes that of chunks. Only the ensembles that it concerns lose chunks.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +39,7 @@ pub fn prune_log(destination: &Location, access: &Access, pruning: Pruning<'_>) 
         chains = store.chains()?;
     } else {
         for id in &touched {
-            chains.extend(store.chains_in(&format!("{LOG_FOLDER}/{id}"), i64::MIN)?);
+            chains.extend(store.chains_in(&format!("{LOG_FOLDER}/{id}"), &|_| 0)?);
         }
     }
     let mut pruned = Pruned::default();
@@ -56,63 +47,31 @@ pub fn prune_log(destination: &Location, access: &Access, pruning: Pruning<'_>) 
         return Ok(pruned);
     }
     let (listing, now_ms) = (list(destination, access)?, Timestamp::now().as_millisecond());
-    let is_kept = |backup: &&Listed| {
-        matches!(backup.purpose, Purpose::Regular | Purpose::Safety | Purpose::Unknown)
-            && !(backup.is_nested() || pruning.dry_run && pruning.deleted.contains(&backup.path))
-    };
+    let is_kept = |backup: &&Listed| !(pruning.dry_run && pruning.deleted.contains(&backup.path));
     let mut outcome = Ok(());
-    for chain in &chains {
-        let id = chain.ensemble.to_string();
-        let kept: Vec<_> = listing.iter().filter(|backup| backup.is_of(&id)).filter(is_kept).collect();
+    for chains in chains.chunk_by(|one, other| one.ensemble == other.ensemble) {
+        let (ensemble, id) = (chains[0].ensemble, chains[0].ensemble.to_string());
+        let own = listing.iter().filter(|backup| backup.is_of(&id) && backup.may_need_log());
+        let kept = Vec::from_iter(own.filter(is_kept));
         let of = pruning.rules.and_then(|rules| rules.of.as_ref());
-        let is_newest = !chains.iter().any(|other| other.ensemble == chain.ensemble && other.id > chain.id);
         let chunks = match touched.contains(&*id) {
-            true if kept.is_empty() => chain.chunks.iter().collect(),
+            true if kept.is_empty() => {
+                chains.iter().flat_map(|chain| chain.chunks.iter().map(|chunk| (chain.id, *chunk))).collect()
+            }
             false if of.is_some_and(|of| *of != id && !kept.iter().any(|backup| backup.is_of(of))) => {
                 continue;
             }
-            // The archiver continues at the tip.
-            _ => unneeded(chain, &kept, chain.tip().filter(|_| is_newest && !kept.is_empty()), now_ms),
+            _ => unneeded(chains, &kept, now_ms),
         };
         pruned.chunks += chunks.len() as u64;
-        pruned.bytes += chunks.iter().map(|chunk| chunk.size_bytes).sum::<u64>();
+        pruned.bytes += chunks.iter().map(|(_, chunk)| chunk.size_bytes).sum::<u64>();
         if !pruning.dry_run {
-            outcome = outcome
-                .and(store.delete(chunks.iter().map(|chunk| chunk.name.path(chain.ensemble, chain.id))));
+            let mut emptied = Vec::from_iter(chunks.iter().map(|(chain, _)| *chain));
+            emptied.dedup();
+            let deleted = store.delete(chunks.iter().map(|(chain, chunk)| chunk.name.path(ensemble, *chain)));
+            let folder = format!("{LOG_FOLDER}/{id}");
+            outcome = outcome.and(deleted.and_then(|()| store.sweep(&folder, now_ms - GRACE_MS, &emptied)));
         }
-    }
-    if !pruning.dry_run {
-        store.sweep(now_ms - GRACE_MS)?;
     }
     outcome.map(|()| pruned)
-}
-
-/// Returns the chunks besides `spared` that none of the `kept` backups of the chain's ensemble needs.
-pub(super) fn unneeded<'a>(
-    chain: &'a Chain,
-    kept: &[&Listed],
-    spared: Option<ChunkName>,
-    now_ms: i64,
-) -> Vec<&'a Chunk> {
-    let Some((start, tip)) = chain.chunks.first().map(|chunk| chunk.name).zip(chain.tip()) else {
-        return Vec::new();
-    };
-    // Returns the first index and the first time that a backup needs.
-    let needs = |backup: &&Listed| match &backup.artifact {
-        Some(artifact) if backup.created_ms.saturating_sub(GRACE_MS) <= tip.time_ms => {
-            Some((artifact.index.saturating_add(1), backup.created_ms))
-                .filter(|(next, _)| *next >= start.first)
-        }
-        // It is much later than the chain. If its index is not, all disks were rolled back.
-        Some(_) => None,
-        // A folder that cannot be listed may contain any backup.
-        None if is_ensemble_folder(&backup.path) => Some((0, 0)),
-        None => (backup.created_ms.saturating_add(CAPTURE_MS_MAX) >= start.time_ms)
-            .then_some((u64::MAX, backup.created_ms.saturating_sub(GRACE_MS))),
-    };
-    let earliest =
-        kept.iter().filter_map(needs).reduce(|one, other| (one.0.min(other.0), one.1.min(other.1)));
-    let (index, time_ms) = earliest.unwrap_or((u64::MAX, now_ms - GRACE_MS));
-    let is_earlier = |Chunk { name, .. }: &&Chunk| name.end.next <= index && name.time_ms < time_ms;
-    chain.chunks.iter().filter(is_earlier).filter(|chunk| Some(chunk.name) != spared).collect()
 }

@@ -1,31 +1,33 @@
 //! Lists, writes, loads and deletes the chunks at one destination.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use jiff::Timestamp;
 use zke_storage::Entry;
 use zke_storage::chunk::{self, ChunkError, Seal};
 use zke_storage::disk::links;
 use zke_tree::EnsembleId;
 
-use super::chain::{Chain, Chunk, usable};
+use super::chain::{Chain, Chunk};
 use super::directory::{self, UNFINISHED_SUFFIX};
-use super::name::{ChainId, ChunkName};
+use super::name::{ChainId, ChunkName, Note};
 use super::pending::EncryptedChunk;
 use crate::access::Access;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, Stored};
 use crate::catalog::{Listed, list};
-use crate::encryption::Plaintext;
+use crate::encryption::{KeysId, Plaintext};
 use crate::error::{Error, ErrorKind, if_found};
+use crate::history::{Period, Stock, needed_from, periods, stored_epoch};
 use crate::location::{LOG_FOLDER, Location, Url};
 
-/// Maximum number of chunks in a listing: almost four years at one in 30 s. Each takes 80 bytes of memory.
+/// Maximum number of chunks in a listing: almost four years at one in 30 s. Each takes 88 bytes of memory.
 const CHUNKS_MAX: usize = 4_000_000;
-/// The time by which the state in a backup can be older than its date, with a wide margin for clocks.
-pub(super) const CAPTURE_MS_MAX: i64 = 3_600_000;
+/// The content of a note. Its name has all facts.
+const NOTE: &[u8] = b"The name of this file describes a chain of the log archive of zkensemble.\n";
 
 /// The log archive at a destination of backups.
 #[derive(Clone)]
@@ -40,6 +42,15 @@ enum Medium {
     Bucket(Arc<Bucket>, Url),
 }
 
+/// Lists the chains at a destination, and returns their [`periods`].
+pub fn list_periods(
+    destination: &Location,
+    access: &Access,
+    backups: &[Listed],
+) -> Result<Vec<Period>, Error> {
+    Ok(periods(&LogStore::open(destination, access)?.chains()?, backups, Timestamp::now().as_millisecond()))
+}
+
 impl LogStore {
     pub fn open(destination: &Location, access: &Access) -> Result<LogStore, Error> {
         let medium = match destination {
@@ -51,39 +62,51 @@ impl LogStore {
 
     /// Returns all chains, in the order of their ensembles and ids.
     pub fn chains(&self) -> Result<Vec<Chain>, Error> {
-        self.chains_in(LOG_FOLDER, i64::MIN)
+        self.chains_in(LOG_FOLDER, &|_| 0)
     }
 
-    /// Returns the chains of one ensemble, and its backups. It omits the chunks from long before the newest backup, so
-    /// that the memory of an archiver does not grow with the retention.
-    pub fn recent(&self, ensemble: EnsembleId) -> Result<(Vec<Chain>, Vec<Listed>), Error> {
+    /// Returns what an archiver with these keys needs to continue: the backups of one ensemble, and its chains without
+    /// the chunks before the newest backup.
+    pub fn recent(&self, ensemble: EnsembleId, keys: KeysId) -> Result<Stock, Error> {
         let backups =
             if_found(list(&self.location(&ensemble.to_string()), &self.access))?.unwrap_or_default();
-        // A date in the future would hide all chunks.
-        let (times, now_ms) = (
-            usable(ensemble, &backups).map(|(backup, _)| backup.created_ms),
-            Timestamp::now().as_millisecond(),
-        );
-        let newest_ms = times.filter(|ms| *ms <= now_ms).max().unwrap_or(0);
-        Ok((
-            self.chains_in(&format!("{LOG_FOLDER}/{ensemble}"), newest_ms.saturating_sub(CAPTURE_MS_MAX))?,
-            backups,
-        ))
+        let from = needed_from(&backups, keys, Timestamp::now().as_millisecond());
+        let chains = self.chains_in(&format!("{LOG_FOLDER}/{ensemble}"), &from)?;
+        drop(from);
+        Ok(Stock { ensemble, chains, backups })
     }
 
-    /// Lists a folder. Of the chunks of a chain before `since_ms`, it keeps only the last.
-    pub(super) fn chains_in(&self, folder: &str, since_ms: i64) -> Result<Vec<Chain>, Error> {
-        let (mut chains, mut count) = (BTreeMap::<_, (Vec<Chunk>, Option<Chunk>)>::new(), 0);
-        self.visit(folder, &mut |path, size_bytes| {
+    /// Returns the chains of one ensemble, each with only its last chunk.
+    pub fn ends(&self, ensemble: EnsembleId) -> Result<Vec<Chain>, Error> {
+        self.chains_in(&format!("{LOG_FOLDER}/{ensemble}"), &|_| u64::MAX)
+    }
+
+    /// Returns the highest epoch in the archived logs.
+    pub fn epoch(&self) -> Result<u64, Error> {
+        Ok(stored_epoch(&[], &self.chains_in(LOG_FOLDER, &|_| u64::MAX)?))
+    }
+
+    /// Lists a folder. Of the chunks of a chain that end before the index that `from` returns, it keeps only the last.
+    pub(super) fn chains_in(&self, folder: &str, from: &dyn Fn(ChainId) -> u64) -> Result<Vec<Chain>, Error> {
+        let (mut chains, mut count) = (BTreeMap::<_, (Vec<Chunk>, Option<Chunk>, u64)>::new(), 0);
+        let mut notes = BTreeMap::new();
+        self.visit(folder, &mut |path, Stored { size_bytes, modified_ms }| {
+            if let Some((ensemble, id, note)) = Note::parse(path) {
+                // Archivers with different keys have continued one chain of an earlier release. No keys match it.
+                let known: &mut Note = notes.entry((ensemble, id)).or_insert(note);
+                known.keys = if known.keys == note.keys { note.keys } else { KeysId(0) };
+            }
             let Some((ensemble, id, name)) = ChunkName::parse(path).filter(|_| count <= CHUNKS_MAX) else {
                 return;
             };
-            let (recent, last_old) = chains.entry((ensemble, id)).or_default();
-            if name.time_ms >= since_ms {
-                recent.push(Chunk { name, size_bytes });
+            let chunk = Chunk { name, size_bytes, stored_ms: modified_ms };
+            let (recent, last_old, from) =
+                chains.entry((ensemble, id)).or_insert_with(|| (Vec::new(), None, from(id)));
+            if name.end.next > *from {
+                recent.push(chunk);
                 count += 1;
-            } else if last_old.is_none_or(|old| (old.name.end, old.name.time_ms) < (name.end, name.time_ms)) {
-                *last_old = Some(Chunk { name, size_bytes });
+            } else if last_old.is_none_or(|old| (old.name.end, old.stored_ms) < (name.end, modified_ms)) {
+                *last_old = Some(chunk);
             }
         })?;
         if count > CHUNKS_MAX {
@@ -93,23 +116,31 @@ impl LogStore {
             );
             return Err(Error::new(ErrorKind::InvalidRequest, message));
         }
-        let chains = chains.into_iter().map(|((ensemble, id), (mut chunks, last_old))| {
+        let chains = chains.into_iter().map(|((ensemble, id), (mut chunks, last_old, _))| {
             chunks.extend(last_old);
             chunks.sort_unstable();
-            Chain { ensemble, id, chunks }
+            Chain { ensemble, id, note: notes.get(&(ensemble, id)).copied(), chunks }
         });
         Ok(chains.collect())
+    }
+
+    /// Stores the note of a chain. It comes before the first chunk.
+    pub fn write_note(&self, ensemble: EnsembleId, chain: ChainId, note: Note) -> Result<(), Error> {
+        self.put(&note.path(ensemble, chain), &Bytes::from_static(NOTE))
+    }
+
+    /// Whether the keys are known not to open the last chunk of a chain. That needs their secret parts.
+    pub fn is_locked(&self, chain: &Chain) -> bool {
+        let last =
+            chain.chunks.last().filter(|_| self.access.keys.as_ref().is_some_and(|it| it.are_all_secret()));
+        last.and_then(|last| self.load(chain.ensemble, chain.id, *last).err())
+            .is_some_and(|error| error.kind == ErrorKind::WrongKey)
     }
 
     /// Stores a chunk, and reads it back.
     pub fn write(&self, chunk: &EncryptedChunk) -> Result<(), Error> {
         let EncryptedChunk { path, bytes, .. } = chunk;
-        match &self.medium {
-            Medium::Folder(folder) => {
-                directory::write(folder, path, bytes).map_err(|error| self.failed("write", path, &error))?
-            }
-            Medium::Bucket(bucket, url) => bucket.put_large(&url.join(path).key, bytes)?,
-        }
+        self.put(path, bytes)?;
         if self.has(chunk)? {
             return Ok(());
         }
@@ -137,7 +168,7 @@ impl LogStore {
         chain: ChainId,
         chunk: Chunk,
     ) -> Result<(Vec<Entry>, Option<Seal>), Error> {
-        let (Chunk { name, size_bytes }, path) = (chunk, chunk.name.path(ensemble, chain));
+        let (Chunk { name, size_bytes, .. }, path) = (chunk, chunk.name.path(ensemble, chain));
         let shown = self.location(&path).to_string();
         let damaged = |what: &str| {
             let message = format!(
@@ -180,25 +211,43 @@ impl LogStore {
         }
     }
 
-    /// Deletes the files that killed archivers have begun before `before_ms`. Buckets have none.
-    pub(super) fn sweep(&self, before_ms: i64) -> Result<(), Error> {
-        let mut old = Vec::new();
-        if let Medium::Folder(_) = self.medium {
-            self.visit(LOG_FOLDER, &mut |path, _| {
-                let parsed = path.strip_suffix(UNFINISHED_SUFFIX).and_then(ChunkName::parse);
-                old.extend(parsed.filter(|(.., name)| name.time_ms < before_ms).map(|_| path.to_owned()));
-            })?;
-        }
-        self.delete(old.into_iter())
+    /// Deletes the files that killed archivers have begun before `before_ms`, and the notes without chunks. A note from
+    /// that time on stays unless its chain is one of `emptied`.
+    pub(super) fn sweep(&self, folder: &str, before_ms: i64, emptied: &[ChainId]) -> Result<(), Error> {
+        let (mut old, mut notes, mut used) = (Vec::new(), Vec::new(), BTreeSet::new());
+        self.visit(folder, &mut |path, stored| {
+            let is_old = stored.modified_ms < before_ms;
+            let is_own = |path: &str| ChunkName::parse(path).is_some() || Note::parse(path).is_some();
+            old.extend(
+                path.strip_suffix(UNFINISHED_SUFFIX)
+                    .filter(|it| is_old && is_own(it))
+                    .map(|_| path.to_owned()),
+            );
+            used.extend(ChunkName::parse(path).map(|(_, chain, _)| chain));
+            let chain =
+                Note::parse(path).map(|(_, chain, _)| chain).filter(|it| is_old || emptied.contains(it));
+            notes.extend(chain.map(|chain| (chain, path.to_owned())));
+        })?;
+        let unused = notes.into_iter().filter(|(chain, _)| !used.contains(chain)).map(|(_, path)| path);
+        self.delete(old.into_iter().chain(unused))
     }
 
-    fn visit(&self, prefix: &str, found: &mut dyn FnMut(&str, u64)) -> Result<(), Error> {
+    fn put(&self, path: &str, bytes: &Bytes) -> Result<(), Error> {
+        match &self.medium {
+            Medium::Folder(folder) => {
+                directory::write(folder, path, bytes).map_err(|error| self.failed("write", path, &error))
+            }
+            Medium::Bucket(bucket, url) => bucket.put_large(&url.join(path).key, bytes),
+        }
+    }
+
+    fn visit(&self, prefix: &str, found: &mut dyn FnMut(&str, Stored)) -> Result<(), Error> {
         match &self.medium {
             Medium::Folder(folder) => {
                 directory::visit(folder, prefix, found).map_err(|error| self.failed("list", prefix, &error))
             }
             Medium::Bucket(bucket, url) => bucket.visit(&url.join(prefix).key, &mut |key, stored| {
-                found(key.strip_prefix(&url.key).unwrap_or(&key).trim_start_matches('/'), stored.size_bytes);
+                found(key.strip_prefix(&url.key).unwrap_or(&key).trim_start_matches('/'), stored);
                 true
             }),
         }

@@ -13,7 +13,8 @@ use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Zxid;
 
 use super::*;
-use crate::{Access, Details, ErrorKind, Folder, Keys, Listed, Location, Purpose, Retention, list};
+use crate::history::{Cause, Resumption, Timeline, periods, unneeded};
+use crate::{Access, Details, ErrorKind, Folder, Keys, Listed, Location, Moment, Purpose, Retention, list};
 
 const ENSEMBLE: EnsembleId = EnsembleId([0xe5; 16]);
 
@@ -83,7 +84,7 @@ impl Scene {
     }
 
     fn read(&self, after: u64) -> String {
-        let records = self.store.read(&self.store.chains().unwrap()[0], after).map(|record| match record {
+        let records = records(&self.store, after).map(|record| match record {
             Ok(Record::Entry(entry)) => entry.id.index.to_string(),
             Ok(Record::Seal(seal)) => format!("s{}", seal.last.index),
             Err(error) => format!("{:?}", error.kind),
@@ -91,18 +92,31 @@ impl Scene {
         Vec::from_iter(records).join(" ")
     }
 
-    /// Returns the first and last second of each period, and the indexes of its bases.
-    fn periods(&self) -> Vec<(i64, i64, Vec<u64>)> {
-        let all = periods(&self.store.chains().unwrap(), &self.backups()).into_iter();
-        all.map(|it| {
-            (it.from_ms / 1_000, it.until_ms / 1_000, it.bases.iter().map(|base| base.index).collect())
-        })
-        .collect()
+    /// Returns the first and last second of each period, and the zxid of its first backup.
+    fn periods(&self) -> Vec<(i64, i64, i64)> {
+        let all = periods(&self.store.chains().unwrap(), &self.backups(), i64::MAX).into_iter();
+        all.map(|it| (it.from_ms / 1_000, it.until_ms / 1_000, it.from_zxid.0)).collect()
+    }
+
+    /// Returns whether an archiver needs a backup, or why it begins a chain.
+    fn resume(&self) -> Result<bool, Cause> {
+        let stock = self.store.recent(ENSEMBLE, self.keys.id()).unwrap();
+        let is_locked = |chain: &Chain| self.store.is_locked(chain);
+        match stock.resume(self.keys.id(), 0, is_locked, |_| Ok::<_, ()>(None)).unwrap() {
+            Resumption::Continue { needs_backup, .. } => Ok(needs_backup),
+            Resumption::Begin { cause, .. } => Err(cause),
+        }
     }
 
     fn prune(&self, pruning: Pruning<'_>) -> u64 {
         prune_log(&Location::File(self.temp.path().into()), &self.access, pruning).unwrap().chunks
     }
+}
+
+fn records(store: &LogStore, after: u64) -> impl Iterator<Item = Result<Record, crate::Error>> {
+    let Chain { id, chunks, .. } = store.chains().unwrap().remove(0);
+    let chunks = Vec::from_iter(chunks.into_iter().map(|chunk| (id, chunk)));
+    Records::new(ENSEMBLE, &chunks, after, |needed| store.load_each(ENSEMBLE, needed))
 }
 
 #[test]
@@ -132,8 +146,14 @@ fn a_missing_changed_or_contradicting_chunk_ends_the_records_with_an_error() {
         assert_eq!(scene.read(1), "2 s2 Corrupt");
     }
     let keyless = LogStore::open(&Location::File(scene.temp.path().into()), &Access::default()).unwrap();
-    let refusal = keyless.read(&keyless.chains().unwrap()[0], 1).next().unwrap().unwrap_err();
+    let refusal = records(&keyless, 1).next().unwrap().unwrap_err();
     assert_eq!(refusal.kind, ErrorKind::WrongKey);
+
+    // A second archiver has stored the entries of the damaged chunk.
+    scene.data = "first";
+    scene.chunk(2..4);
+    scene.chunk(4..6);
+    assert_eq!(scene.read(1), "2 s2 3 s3 4 5 s5 s5");
 }
 
 #[test]
@@ -150,17 +170,15 @@ fn a_position_depends_on_the_last_proposal_but_not_on_the_pages() {
 #[test]
 fn a_period_reaches_from_a_backup_to_the_last_seal_before_a_hole() {
     let scene = Scene::new(&[1, 2, 11, 21]);
-    let foundation =
-        || scene.store.recent(ENSEMBLE).map(|(chains, backups)| chains[0].foundation(&backups)).unwrap();
     scene.backup(3, 3, Purpose::LostWrites);
-    assert_eq!((scene.periods(), foundation()), (vec![], Foundation::AwaitsBackup));
+    assert_eq!((scene.periods(), scene.resume()), (vec![], Ok(true)));
     scene.backup(5, 6, Purpose::Regular);
     scene.backup(15, 15, Purpose::Safety);
     scene.write(&[scene.page(21..25, 40)]);
     scene.chunk(31..41);
-    assert_eq!((scene.periods(), foundation()), (vec![(6, 20, vec![5, 15])], Foundation::Broken));
+    assert_eq!((scene.periods(), scene.resume()), (vec![(6, 20, 5)], Err(Cause::MissingChunks)));
     scene.backup(30, 31, Purpose::Regular);
-    assert_eq!((&scene.periods()[1], foundation()), (&(31, 40, vec![30]), Foundation::Backup));
+    assert_eq!((&scene.periods()[1], scene.resume()), (&(31, 40, 30), Ok(false)));
 }
 
 #[test]
@@ -168,8 +186,25 @@ fn an_archiver_lists_only_the_chunks_near_the_newest_backup_of_the_past() {
     let scene = Scene::new(&[1, 2, 11, 21, 5_001, 5_011]);
     scene.backup(5, i64::from(u32::MAX), Purpose::Regular);
     scene.backup(4_990, 4_990, Purpose::Regular);
-    let (chains, backups) = scene.store.recent(ENSEMBLE).unwrap();
-    assert_eq!((chains[0].chunks.len(), chains[0].foundation(&backups)), (3, Foundation::Backup));
+    let stock = scene.store.recent(ENSEMBLE, scene.keys.id()).unwrap();
+    assert_eq!((stock.chains[0].chunks.len(), scene.resume()), (3, Ok(false)));
+}
+
+#[test]
+fn a_chain_is_continued_only_with_its_keys() {
+    let mut scene = Scene::new(&[1, 2, 11]);
+    scene.backup(5, 6, Purpose::Regular);
+    let (own, store) = (scene.keys.clone(), scene.store.clone());
+    let other = Keys::parse(age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
+    // Without a note, only the secret key can tell.
+    let access = Access { keys: Some(other.clone()), ..Access::default() };
+    scene.store = LogStore::open(&Location::File(scene.temp.path().into()), &access).unwrap();
+    assert_eq!(scene.resume(), Err(Cause::OtherKeys));
+    store.write_note(ENSEMBLE, scene.chain, Note { branch: 0, keys: own.id(), first: 1 }).unwrap();
+    scene.store = store;
+    assert_eq!(scene.resume(), Ok(false));
+    scene.keys = other;
+    assert_eq!(scene.resume(), Err(Cause::OtherKeys));
 }
 
 #[test]
@@ -181,24 +216,24 @@ fn after_a_rollback_each_backup_belongs_to_the_chain_of_its_time() {
     for (index, second) in [(10, 10), (3, 103), (7, 107)] {
         scene.backup(index, second, Purpose::Regular);
     }
-    assert_eq!(scene.periods(), [(10, 20, vec![10]), (107, 130, vec![7])]);
+    assert_eq!(scene.periods(), [(10, 20, 10), (107, 130, 7)]);
 }
 
 #[test]
-fn a_chunk_is_unneeded_only_if_its_index_and_its_time_are_before_every_backup() {
-    let count = |backups: &[(u64, i64)], now_ms| {
+fn a_chunk_is_unneeded_only_if_it_is_before_every_backup_whatever_their_dates() {
+    let count = |backups: &[(u64, i64)], later_ms: i64| {
         let scene = Scene::new(&[11, 21, 31, 41]);
         backups.iter().for_each(|&(index, second)| drop(scene.backup(index, second, Purpose::Regular)));
-        pruning::unneeded(&scene.store.chains().unwrap()[0], &Vec::from_iter(&scene.backups()), None, now_ms)
-            .len()
+        let now_ms = jiff::Timestamp::now().as_millisecond() + later_ms;
+        unneeded(&scene.store.chains().unwrap(), &Vec::from_iter(&scene.backups()), now_ms).len()
     };
-    assert_eq!([(30, 31), (29, 50), (40, 25), (10, 50)].map(|backup| count(&[backup], 0)), [2, 1, 1, 0]);
+    assert_eq!([(31, 31), (29, 50), (35, 2), (10, 50)].map(|backup| count(&[backup], 0)), [2, 1, 2, 0]);
     assert_eq!(count(&[(25, 25), (35, 35)], 0), 1);
     assert_eq!(count(&[(5, 5), (35, 35)], 0), 2, "no chunk continues the first backup");
     assert_eq!(
         [60_000, 90_000_000].map(|now_ms| count(&[(5, 5)], now_ms)),
-        [0, 3],
-        "a backup may be running"
+        [0, 2],
+        "a backup may be running, and the archiver needs the tip"
     );
 }
 
@@ -216,4 +251,69 @@ fn pruning_respects_dry_runs_other_ensembles_damaged_backups_and_the_tip() {
     fs::write(scene.temp.path().join(&paths[0]), "damaged").unwrap();
     assert_eq!(scene.prune(by_rules(&Retention::default())), 1);
     assert_eq!(scene.store.chains().unwrap()[0].chunks[0].name.first, 11);
+}
+
+#[test]
+fn a_moment_outside_all_periods_is_refused_with_their_names_unless_the_archiver_will_store_it() {
+    let scene = Scene::new(&[1, 11, 21, 31]);
+    scene.chunk(41..51);
+    [10, 20, 50].into_iter().for_each(|index| drop(scene.backup(index, index as i64, Purpose::Regular)));
+    let (listing, chains) = (scene.backups(), scene.store.chains().unwrap());
+    let (timeline, at) =
+        (Timeline::new(&listing, &chains, None, None, i64::MAX).unwrap(), |s: i64| Moment::Time(s * 1_000));
+    assert_eq!(
+        [10, 19, 20, 30].map(|second| timeline.plan(at(second)).unwrap().base.created_ms / 1_000),
+        [10, 10, 20, 20]
+    );
+    for outside in [at(9), at(31), at(51), Moment::Zxid(Zxid(35))] {
+        let message = timeline.plan(outside).err().unwrap().message;
+        assert!(message.contains("0xa to 0x1e") && message.contains("0x32 to 0x32"), "{message}");
+    }
+    let waits =
+        |until, second: i64| !timeline.patience(until, second * 1_000, crate::replay::WAIT_MAX).is_zero();
+    assert!(waits(at(51), 52) && waits(Moment::Zxid(Zxid(51)), 52));
+    assert!(!waits(at(31), 52) && !waits(at(200), 52) && !waits(at(51), 600));
+
+    let gaps = |since, until| {
+        let spans = timeline.spans(Some(at(since)), at(until)).unwrap();
+        (Vec::from_iter(spans.spans.iter().map(|span| span.gap.is_some())), spans.end_after_gap_ms)
+    };
+    assert_eq!(gaps(15, 25), (vec![false], None));
+    assert_eq!(gaps(15, 35), (vec![false], Some(50_000)));
+    assert_eq!([gaps(15, 50), gaps(35, 50)], [(vec![false, true], None), (vec![true], None)]);
+}
+
+#[test]
+fn a_verification_reads_the_log_on_both_sides_and_finds_a_missing_file() {
+    let scene = Scene::new(&[1, 11, 21, 31, 41]);
+    let paths = [10, 20, 30].map(|index| scene.backup(index, index as i64, Purpose::Regular));
+    let ways = || {
+        let (listing, chains) = (scene.backups(), scene.store.chains().unwrap());
+        let plans = Timeline::new(&listing, &chains, None, Some(&paths[2]), i64::MAX).unwrap().around_named();
+        plans
+            .ok()
+            .map(|plans| Vec::from_iter(plans.iter().map(|plan| (plan.base.created_ms / 1_000, plan.until))))
+    };
+    assert_eq!(ways(), Some(vec![(20, Moment::Zxid(Zxid(30))), (30, Moment::Latest)]));
+    scene.chunk(51..61);
+    assert_eq!(ways(), None);
+}
+
+#[test]
+fn a_time_that_the_clock_has_shown_twice_is_refused_with_zxids() {
+    let mut scene = Scene::new(&[1, 11]);
+    scene.backup(10, 10, Purpose::Regular);
+    // The seals have the seconds 10, 120, 130, 40, 150 and 160.
+    for (first, delay) in [(11, 100), (21, 100), (31, 0), (41, 100), (51, 100)] {
+        scene.delay = delay;
+        scene.chunk(first..first + 10);
+    }
+    let (listing, chains) = (scene.backups(), scene.store.chains().unwrap());
+    let timeline = Timeline::new(&listing, &chains, None, None, i64::MAX).unwrap();
+    let message = timeline.plan(Moment::Time(125_000)).err().unwrap().message;
+    assert!(
+        message.contains("a clock was set back") && message.contains("between 0xa and 0x32"),
+        "{message}"
+    );
+    assert!(timeline.plan(Moment::Time(155_000)).unwrap().warning.is_none());
 }

@@ -72,6 +72,17 @@ impl<L: Iterator<Item = Result<Record, Error>>> Cursor<L> {
         }
     }
 
+    /// Applies all commands up to a seal at this index or a later one.
+    pub(super) fn pass(&mut self, index: u64, watch: &mut Watcher<'_>) -> Result<(), Error> {
+        while !self.is_sealed_from(index) && self.step(i64::MAX, watch)? {}
+        Ok(())
+    }
+
+    /// Whether the state is that of a seal at this index or a later one.
+    pub(super) fn is_sealed_from(&self, index: u64) -> bool {
+        self.is_sealed && self.state.applied().0.0 >= index
+    }
+
     /// Continues to the next seal, and returns its index. Only the seal is passed to `watch`.
     pub fn check(mut self, watch: &mut Watcher<'_>) -> Result<LogIndex, Error> {
         while !self.is_sealed {

@@ -124,15 +124,16 @@ pub fn import_offline<D: Disk>(
 }
 
 /// Stages `state` as the first snapshot of an ensemble whose only member is `member`: see
-/// [`Identity::finish_recovery`].
+/// [`Identity::finish_recovery`]. `epoch_above` is that of a [`Restoration`].
 pub fn stage_recovery(
     disk: &impl Disk,
     mut state: State,
     member: MemberId,
     node: PeerNode,
     sessions: OldSessions,
+    epoch_above: u64,
 ) -> Result<(), AdminError> {
-    begin(&mut state, sessions, 0).map_err(failed)?;
+    begin(&mut state, sessions, epoch_above).map_err(failed)?;
     let store = SnapshotStore::open(disk.clone(), snapshots::KEEP).map_err(failed)?;
     store.make_room(state.snapshot_bytes()).map_err(failed)?;
     stage(&Snapshots::new(store, Worker::Inline, Worker::Inline), state, member, node)

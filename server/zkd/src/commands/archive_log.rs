@@ -6,7 +6,6 @@
 mod archiver;
 mod first_backup;
 mod progress;
-mod source;
 mod start;
 
 use std::path::PathBuf;

@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
+use zke_backups::history::Stock;
 use zke_backups::{
     Access, Artifact, BucketBackup, Details, Folder, Keys, Location, Purpose, SWEEP_AGE, StoreArgs, Url,
     archive_name,
@@ -21,11 +22,11 @@ use zke_storage::archive::SPEC_BYTES_MAX;
 use zke_storage::{Disk, RealDisk};
 use zke_tree::EnsembleId;
 
-use super::ReportTo;
 use super::member::{MemberTarget, runtime, status};
 use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::state_stream::Stream;
 use super::volume::{IfMissing, Volume, open_below, open_in};
+use super::{ReportTo, lineage};
 use crate::files::last_backup;
 
 /// Maximum length of an archive's name. It leaves room for file name extensions.
@@ -87,7 +88,7 @@ impl Backup {
         let member = Member { client, runtime, ensemble, spec };
         let path = format!("{ensemble}/{}", archive_name(&self.name, access.keys.as_ref()));
         let taken = match &self.to {
-            Location::File(dir) => self.write_file(member, dir, access.keys)?,
+            Location::File(dir) => self.write_file(member, dir, &access)?,
             Location::Url(prefix) => self.upload(member, prefix.join(&path), &access)?,
         };
         if matches!(taken, Taken::New(_)) && !self.lost_writes {
@@ -144,19 +145,35 @@ impl Backup {
         Err(Failure::new(Reason::MemberRefused, refusal))
     }
 
-    fn details(&self, stream: &Stream) -> Details {
-        Details {
+    /// Begins the capture, and returns it with the facts for its manifest.
+    fn capture(&self, member: &mut Member, access: &Access) -> Outcome<(Stream, Details)> {
+        let purpose = self.lost_writes.then_some(Purpose::LostWrites).or(self.purpose);
+        // Only a regular backup can be the latest, and clients wait during a safety backup.
+        let is_regular = purpose.is_none_or(|purpose| purpose == Purpose::Regular);
+        let stock = is_regular.then(|| self.list(access, member.ensemble)).flatten();
+        let stream = member.state()?;
+        let (runtime, keys) = (member.runtime.handle(), access.keys.as_ref());
+        let details = Details {
             ensemble: self.of.clone().filter(|name| !name.is_empty()),
-            purpose: self.lost_writes.then_some(Purpose::LostWrites).or(self.purpose),
+            purpose,
             znodes: stream.znodes,
             memory_bytes: stream.memory_bytes,
             replayed: None,
-        }
+            lineage: Some(lineage::find(&self.door, runtime, &stream.header, stock.as_ref(), keys)),
+        };
+        Ok((stream, details))
     }
 
-    fn write_file(&self, mut member: Member, dir: &Path, keys: Option<Keys>) -> Outcome<Taken> {
+    fn list(&self, access: &Access, ensemble: EnsembleId) -> Option<Stock> {
+        let stock = lineage::list(&self.to, &self.volume, access, ensemble);
+        stock
+            .inspect_err(|failure| eprintln!("the backup does not record its order: {}", failure.message))
+            .ok()
+    }
+
+    fn write_file(&self, mut member: Member, dir: &Path, access: &Access) -> Outcome<Taken> {
         let (folder, handle) = open_folder(&self.volume, dir, &member.ensemble.to_string())?;
-        let folder = folder.with_keys(keys);
+        let folder = folder.with_keys(access.keys.clone());
         if self.reuse {
             if let Some(kept) = folder.kept(&self.name)? {
                 return Ok(Taken::Reused(kept));
@@ -164,14 +181,14 @@ impl Backup {
         } else if folder.has(&self.name)? {
             return Ok(Taken::NameInUse);
         }
-        let mut stream = member.state()?;
+        let (mut stream, details) = self.capture(&mut member, access)?;
         let mut unfinished = folder.begin(&self.name, &stream.header)?;
         while let Some(data) = member.runtime.block_on(stream.next())? {
             unfinished.write(&data)?;
         }
         let written = unfinished.close()?;
         forget_cached(&handle, written.file());
-        Ok(Taken::New(written.publish(self.details(&stream))?))
+        Ok(Taken::New(written.publish(details)?))
     }
 
     fn upload(&self, mut member: Member, archive: Url, access: &Access) -> Outcome<Taken> {
@@ -183,12 +200,12 @@ impl Backup {
         } else if backup.exists()? {
             return Ok(Taken::NameInUse);
         }
-        let mut stream = member.state()?;
+        let (mut stream, details) = self.capture(&mut member, access)?;
         let mut upload = backup.begin(&stream.header, stream.left_bytes, access.keys.as_ref())?;
         while let Some(data) = member.runtime.block_on(stream.next())? {
             upload.write(&data)?;
         }
-        let artifact = upload.publish(self.details(&stream))?;
+        let artifact = upload.publish(details)?;
         if let Err(error) = backup.sweep_folder(stream.header.created_ms) {
             eprintln!("unfinished backups of earlier runs were not deleted: {error}");
         }

@@ -6,6 +6,7 @@ use clap::Args;
 use zke_backups::{Access, Archive, Checksum, Location, Plaintext, StoreArgs, Verified, VerifyingReader};
 use zke_net::causes::chain;
 
+use super::earlier_epochs;
 use super::report::{Failure, Outcome, Reason};
 use super::volume::Volume;
 
@@ -52,6 +53,11 @@ impl Input {
         let stored = checksum.attach(self.open(location, &access)?);
         let plain = Plaintext::open(stored, &location.to_string(), access.keys.as_ref())?;
         Ok(VerifyingReader::of_decoder(plain, checksum, &verified.sha256))
+    }
+
+    /// Returns the highest epoch at the destination of an archive.
+    pub(super) fn epoch_beside(&self, location: &Location) -> u64 {
+        self.store.load().map_or(0, |access| earlier_epochs::beside(location, &self.volume, &access))
     }
 
     fn open(&self, location: &Location, access: &Access) -> Outcome<Box<dyn Read + Send>> {

@@ -4,9 +4,9 @@ use clap::Args;
 use serde_json::json;
 use zke_backups::{Location, StoreArgs};
 
-use super::ReportTo;
 use super::report::{Artifact, Outcome, Report};
 use super::volume::Volume;
+use super::{ReportTo, now_ms};
 
 #[derive(Debug, Clone, Args)]
 pub struct Latest {
@@ -28,7 +28,7 @@ impl Latest {
     pub(super) fn run(&self) -> Outcome<Report> {
         let Latest { destination, ensemble, .. } = self;
         let listing = self.volume.list(destination, &self.store.load()?)?;
-        let Some(chosen) = zke_backups::latest(&listing, ensemble)? else {
+        let Some(chosen) = zke_backups::latest(&listing, ensemble, now_ms())? else {
             let message = format!("{destination} has no backup of {ensemble}");
             return Ok(Report { latest: Some(json!({"found": false})), ..Report::succeeded(message) });
         };

@@ -6,7 +6,6 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use rustix::fs::{AtFlags, unlinkat};
@@ -14,9 +13,9 @@ use rustix::io::Errno;
 use zke_backups::log::{Pruned, Pruning, prune_log};
 use zke_backups::{Fate, Location, Retention, StoreArgs, delete_each, is_archive, manifest_name};
 
-use super::ReportTo;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::volume::{IfMissing, Volume, open_below, sync_folder};
+use super::{ReportTo, now_ms};
 
 #[derive(Debug, Clone, Args)]
 pub struct Prune {
@@ -141,10 +140,6 @@ impl Prune {
             }
         })
     }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
 fn check(path: &Path) -> Outcome<()> {

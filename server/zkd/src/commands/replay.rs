@@ -63,7 +63,7 @@ impl Replay {
         }
         let plan = past.plan(self.until, Duration::from_secs(self.wait))?;
         let artifact = self.write(&past, &plan, &to, &access)?;
-        Ok(Report { warning: plan.warning(), ..self.describe("", &to, artifact) })
+        Ok(Report { warning: plan.warning.clone(), ..self.describe("", &to, artifact) })
     }
 
     /// Returns the intact result of an earlier run. The search needs no plan, because the log may have changed since.
@@ -72,7 +72,7 @@ impl Replay {
             Err(error) if error.kind == ErrorKind::NotFound => return Ok(None),
             listing => listing?,
         };
-        let (timeline, file) = (past.timeline()?, archive_name(&self.name, access.keys.as_ref()));
+        let (timeline, file) = (past.timeline(self.until)?, archive_name(&self.name, access.keys.as_ref()));
         let found = listing.iter().find_map(|listed| {
             let (id, name) = listed.path.split_once('/')?;
             (name == file && timeline.has_id(id)).then_some((id, listed))
@@ -144,6 +144,7 @@ impl Replay {
             znodes: Some(znodes),
             memory_bytes: Some(memory_bytes),
             replayed: Some(Box::new(Replayed { until: self.until.to_string(), time_ms: reached.time_ms })),
+            lineage: None,
         };
         Ok((written, details))
     }
@@ -169,7 +170,7 @@ pub(super) fn verify(archive: &Location, access: &Access, mut report: Report) ->
     let tell = printer();
     let past = Past::open(archive, None, access, &tell)?;
     let (mut entries, mut end) = (0, None);
-    for plan in past.timeline()?.around_named()? {
+    for plan in past.timeline(Moment::Latest)?.around_named()? {
         match past.replay(&plan, &mut |_| Ok(()), |_| Ok(())) {
             Ok(((), reached)) => (entries, end) = (entries + reached.entries, Some(reached)),
             // Retention may delete the previous backup and its log meanwhile.

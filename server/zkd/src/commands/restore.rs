@@ -12,17 +12,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
 use clap::Args;
+use zke_backups::history::epoch_above;
 use zke_backups::{ChecksumMismatch, Location, Verified};
 use zke_consensus::{AdminError, OldSessions, Restoration, restore_offline};
 use zke_net::causes::chain;
 use zke_storage::ArchiveWriter;
 
-use super::ReportTo;
 use super::blank_member::{ArchiveParams, BlankMember, Chunks};
 use super::directories::{Directories, member_name};
 use super::file::Input;
 use super::report::{Failure, Outcome, Reason, Report};
 use super::subtree::Subtree;
+use super::{ReportTo, earlier_epochs, now_ms};
 use crate::config::LOG_SEGMENT_BYTES;
 use crate::membership::random_ensemble_id;
 
@@ -74,9 +75,14 @@ impl Restore {
         self.input.read(&self.file, |_| Ok(())).map(|((), verified)| verified)
     }
 
+    /// Returns an epoch that no client has passed. `known` is one that the caller has found.
+    fn epoch_above(&self, known: u64) -> u64 {
+        epoch_above(known.max(self.member.epoch_above).max(self.input.epoch_beside(&self.file)), now_ms())
+    }
+
     /// Returns the member's result. A fault of the archive takes precedence, because it causes the member's refusal.
     fn restore_member(&self) -> Outcome<(Outcome<String>, Verified)> {
-        let params = ArchiveParams { sessions: OldSessions::End, epoch_above: self.member.epoch_above };
+        let params = ArchiveParams { sessions: OldSessions::End, epoch_above: self.epoch_above(0) };
         let (command, (verdict, verdicts)) = (self.clone(), mpsc::sync_channel(1));
         let filled =
             self.member.fill(params, move |out| verdict.send(command.send(out)).map_err(io::Error::other));
@@ -106,12 +112,12 @@ impl Restore {
             self.log_dir.as_deref(),
         )?;
         directories.expect_empty(source.as_slice())?;
-        let myid = directories.myid()?;
+        let (myid, replaced) = (directories.myid()?, earlier_epochs::moved_from(&directories.data));
         let (disk, log_disk) = directories.create()?;
         let asked = Restoration {
             ensemble: random_ensemble_id(),
             address: String::new(),
-            epoch_above: self.member.epoch_above,
+            epoch_above: self.epoch_above(replaced.max(verified.header.zxid.epoch().into())),
             sessions: OldSessions::End,
         };
         let archive = self.input.open_again(&self.file, verified)?;

@@ -63,6 +63,13 @@ impl Volume {
         }
     }
 
+    /// Like [`Self::list`], for only the folders of the ensemble ids. Each path is relative to its folder.
+    pub(super) fn list_ensembles(&self, location: &Location, access: &Access) -> Outcome<Vec<Listed>> {
+        let folders = zke_backups::ensemble_folders(location, access)?;
+        let listings: Outcome<Vec<_>> = folders.iter().map(|folder| self.list(folder, access)).collect();
+        Ok(listings?.concat())
+    }
+
     /// Like [`Self::list`], and checks the content of each ensemble's newest backup.
     pub(super) fn list_checked(&self, location: &Location, access: &Access) -> Outcome<Vec<Listed>> {
         let mut listing = self.list(location, access)?;

@@ -63,12 +63,12 @@ fn a_disk_is_read_from_end_to_end_and_not_changed() {
     let archive = temp.path().join(artifact["path"].as_str().unwrap());
     zkd(&["restore", text(&archive), "--data-dir", text(&restored)]).succeeded();
     // A partial snapshot is harmless, both at a start and later.
-    let partial = restored.join("partial-00000000000fffff-0000000000000007-0000000000000100-0000000a");
+    let partial = restored.join("partial-00000000ffffffff-0000000000000007-0000000000000100-0000000a");
     fs::write(&partial, "what was received of it").unwrap();
     let mut server = serve(&restored);
     server.kill().unwrap();
     let (succeeded, printed, error) = inspect(&restored, &[]);
-    let told = "partial: an unfinished transfer of the snapshot of entry 7 of term 1048575, 256 bytes";
+    let told = "partial: an unfinished transfer of the snapshot of entry 7 of term 4294967295, 256 bytes";
     assert!(partial.exists() && printed.contains(told), "{printed}");
     assert!(succeeded, "{error}");
     assert!(

@@ -15,8 +15,8 @@ use zke_backups::log::{ChainId, ChunkName, EncryptedChunk, LogStore, Pending};
 use super::ArchiveLog;
 use super::first_backup::FirstBackup;
 use super::progress::{Progress, note_stored};
-use super::source::Source;
 use super::start::{self, Start};
+use crate::commands::log_source::Source;
 use crate::commands::member::MemberTarget;
 use crate::commands::report::{Failure, Outcome};
 
@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(3);
 /// The number of intervals after which a seal is stored although there is no new entry. A replay to a recent time
 /// waits for it.
 const IDLE_INTERVALS: u32 = 2;
-/// The number of intervals after which a round ends. The next one notices deleted chunks, and reads the keys again.
+/// The number of intervals after which a round ends. The next one notices deleted chunks.
 const ROUND_INTERVALS: u32 = 120;
 /// The time for which a backlog is still copied after a signal. Kubernetes waits for 30 s.
 const STOP_DEADLINE: Duration = Duration::from_secs(10);
@@ -82,7 +82,8 @@ impl<'a> Archiver<'a> {
         self.members.sort_by_key(|member| *member == first.target);
         let (access, keys) = self.options.secrets()?;
         let store = LogStore::open(&self.options.to, &access)?;
-        let Start { source, pending, needs_backup, mut report } = start::find(&store, first, others)?;
+        let Start { source, pending, needs_backup, mut report } =
+            start::find(&store, keys.id(), first, others)?;
         let (chain, mut round) = (pending.chain(), Round { source, pending, store, keys });
         // A new chain must exist before its backup begins.
         if let Some(chunk) = self.store(&mut round)? {
@@ -105,7 +106,7 @@ impl<'a> Archiver<'a> {
         }
     }
 
-    /// Copies until the member fails, the round is over, or a signal arrives.
+    /// Copies until the member fails, the round is over, the keys change, or a signal arrives.
     fn copy(&mut self, mut round: Round) -> Outcome<()> {
         let (begun, interval) = (Instant::now(), self.options.interval());
         let (mut last_cut, mut signalled) = (None::<Instant>, None);
@@ -134,6 +135,9 @@ impl<'a> Archiver<'a> {
             let wait = if round.pending.has_entries() { interval } else { IDLE_INTERVALS * interval };
             if round.pending.is_full() || last_cut.map_or(is_last, |at| now - at >= wait) {
                 self.flush(&mut round)?;
+                if self.options.secrets().is_ok_and(|(_, keys)| keys.id() != round.keys.id()) {
+                    return Ok(());
+                }
                 // The end of a backlog is stored at once.
                 last_cut = is_last.then_some(now);
             }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use zke_backups::log::ChainId;
 
 use super::ArchiveLog;
-use super::source::Source;
+use crate::commands::log_source::Source;
 use crate::commands::member::MemberTarget;
 use crate::commands::report::{Failure, Reason};
 

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use zke_admin::v1::LogArchive;
 use zke_backups::log::ChunkName;
 
-use super::source::{ANSWER_DEADLINE, connect};
+use crate::commands::log_source::{ANSWER_DEADLINE, connect};
 use crate::commands::member::{MemberTarget, within};
 use crate::commands::report::Failure;
 

@@ -1,18 +1,18 @@
-//! Finds the member and the chain with which the archiver continues. A new chain begins only if no member that answers
-//! can continue a stored one.
+//! Finds the member and the chain with which the archiver continues. A gap is accepted only if no member that answers can
+//! continue the archive.
 
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use zke_admin::v1::LogArchive;
-use zke_backups::log::{Chain, ChainId, Foundation, LogStore, Pending, Position};
+use zke_backups::KeysId;
+use zke_backups::history::{Cause, Gap, Resumption, Stock};
+use zke_backups::log::{Chain, ChainId, LogStore, Note, Pending, Position};
 
 use super::progress::note_stored;
-use super::source::{Gap, Source};
+use crate::commands::log_source::Source;
 use crate::commands::member::MemberTarget;
+use crate::commands::now_ms;
 use crate::commands::report::{Failure, Outcome, Reason};
-
-/// The number of the newest chains that are tried. Archivers that first start at the same moment begin one each.
-const CHAINS_TRIED_MAX: usize = 7;
 
 pub(super) struct Start {
     pub source: Source,
@@ -45,65 +45,64 @@ pub(super) fn sources<'a>(
 
 pub(super) fn find(
     store: &LogStore,
-    mut first: Source,
+    keys: KeysId,
+    mut source: Source,
     others: impl Iterator<Item = Source>,
 ) -> Outcome<Start> {
-    let ensemble = first.ensemble;
-    let (chains, backups) = store.recent(ensemble)?;
-    let newest = chains.iter().rev().take(CHAINS_TRIED_MAX);
-    let intact: Vec<_> =
-        newest.take_while(|chain| chain.foundation(&backups) != Foundation::Broken).collect();
-    let resume = |source: Source, (chain, end): (&Chain, Position)| {
-        let mut report = describe(&source, chain.id, &chains);
-        chain.last_sealed().into_iter().chain(chain.tip()).for_each(|name| note_stored(&mut report, name));
-        let needs_backup = chain.foundation(&backups) != Foundation::Backup;
-        Start { source, pending: Pending::new(ensemble, chain.id, end), needs_backup, report }
+    let stock = store.recent(source.ensemble, keys)?;
+    let decide = |source: &mut Source| {
+        stock.resume(keys, now_ms(), |chain| store.is_locked(chain), |position| source.gap_after(position))
     };
-    let gap = match continued(&mut first, &intact)? {
-        Ok(found) => return Ok(resume(first, found)),
-        Err(gap) => gap,
-    };
-    if gap == Gap::Purged {
-        for mut other in others.filter(|other| other.ensemble == ensemble) {
-            if let Ok(Ok(found)) = continued(&mut other, &intact) {
-                return Ok(resume(other, found));
+    let is_gap =
+        |resumption: &Resumption| matches!(resumption, Resumption::Begin { cause: Cause::Gap(_), .. });
+    let mut resumption = decide(&mut source)?;
+    if let Resumption::Begin { cause: Cause::Gap(Gap::Purged), .. } = resumption {
+        let mut others = others.filter(|other| other.ensemble == stock.ensemble);
+        let better =
+            others.find_map(|mut other| Some((decide(&mut other).ok().filter(|it| !is_gap(it))?, other)));
+        (resumption, source) = better.unwrap_or((resumption, source));
+    }
+    match resumption {
+        Resumption::Continue { chain, end, needs_backup, note } => {
+            note.map(|note| store.write_note(stock.ensemble, chain, note)).transpose()?;
+            let own = stock.chains.iter().find(|own| own.id == chain);
+            let mut report = describe(&stock, chain, own.and_then(|own| own.note));
+            let stored = own.into_iter().flat_map(|own| [own.last_sealed(), own.tip()]).flatten();
+            stored.for_each(|name| note_stored(&mut report, name));
+            Ok(Start { source, pending: Pending::new(stock.ensemble, chain, end), needs_backup, report })
+        }
+        Resumption::Begin { cause, branch, first, began_min_ms } => {
+            let page = source.page(first)?;
+            let id = ChainId { began_ms: page.seal.time_ms.max(began_min_ms), random: rand::random() };
+            let note = Note { branch, keys, first: page.first };
+            store.write_note(stock.ensemble, id, note)?;
+            let mut pending = Pending::new(stock.ensemble, id, Position::before(page.first));
+            pending.add(&page);
+            let mut report = describe(&stock, id, Some(note));
+            match cause {
+                Cause::First => {}
+                Cause::OtherKeys => {
+                    eprintln!("the keys have changed: beginning a chain that needs its own full backup")
+                }
+                Cause::Gap(_) | Cause::MissingChunks => {
+                    eprintln!("warning: the log archive has a gap until the next full backup: {cause}");
+                    report.gap_reason = cause.to_string();
+                }
             }
+            Ok(Start { source, pending, needs_backup: true, report })
         }
     }
-    begin(first, &chains, gap)
 }
 
-/// Returns the first of `chains` that the member continues, with its end, or else the gap after the first.
-fn continued<'a>(source: &mut Source, chains: &[&'a Chain]) -> Outcome<Result<(&'a Chain, Position), Gap>> {
-    let mut first_gap = None;
-    for (chain, end) in chains.iter().filter_map(|chain| Some((*chain, chain.tip()?.end))) {
-        let Some(gap) = source.gap_after(end)? else { return Ok(Ok((chain, end))) };
-        first_gap.get_or_insert(gap);
-    }
-    Ok(Err(first_gap.unwrap_or(Gap::MissingChunks)))
-}
-
-fn begin(mut source: Source, chains: &[Chain], gap: Gap) -> Outcome<Start> {
-    let page = source.page(None)?;
-    let began_ms = page.seal.time_ms.max(chains.last().map_or(0, |chain| chain.id.began_ms + 1));
-    let id = ChainId { began_ms, random: rand::random() };
-    let mut pending = Pending::new(source.ensemble, id, Position::before(page.first));
-    pending.add(&page);
-    let mut report = describe(&source, id, chains);
-    if !chains.is_empty() {
-        eprintln!("warning: the log archive has a gap until the next full backup: {gap}");
-        report.gap_reason = gap.to_string();
-    }
-    Ok(Start { source, pending, needs_backup: true, report })
-}
-
-fn describe(source: &Source, id: ChainId, chains: &[Chain]) -> LogArchive {
-    let earlier = chains.iter().filter(|chain| chain.id < id);
-    let ended_ms =
-        earlier.filter_map(|chain| chain.last_sealed().or(chain.tip())).map(|name| name.time_ms).max();
+fn describe(Stock { ensemble, chains, .. }: &Stock, id: ChainId, note: Option<Note>) -> LogArchive {
+    // A chain with other keys in the same branch has left no gap.
+    let has_other_keys =
+        |chain: &Chain| note.is_some_and(|it| it.branch == chain.branch() && chain.keys() != Some(it.keys));
+    let previous = chains.iter().rfind(|chain| chain.id < id).filter(|chain| !has_other_keys(chain));
+    let ended_ms = previous.and_then(|chain| chain.last_sealed().or(chain.tip())).map(|name| name.time_ms);
     let is_new = chains.iter().all(|chain| chain.id != id);
     LogArchive {
-        ensemble_id: source.ensemble.to_string(),
+        ensemble_id: ensemble.to_string(),
         chain: id.to_string(),
         began_ms: id.began_ms,
         // An earlier chain that went on is that of a second archiver.

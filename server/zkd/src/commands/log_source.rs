@@ -6,14 +6,15 @@ use tokio::runtime::Handle;
 use tonic::transport::Channel;
 use zke_admin::v1::ReadLogRequest;
 use zke_admin::v1::admin_client::AdminClient;
+use zke_backups::history::Gap;
 use zke_backups::log::{Page, Position};
 use zke_storage::LogId;
 use zke_storage::chunk::{CONTENT_BYTES_MAX, Seal};
 use zke_tree::EnsembleId;
 use zke_wire::Zxid;
 
-use crate::commands::member::{MemberTarget, status, within};
-use crate::commands::report::{Failure, Outcome, Reason};
+use super::member::{MemberTarget, status, within};
+use super::report::{Failure, Outcome, Reason};
 
 /// Time limit for an answer. The member waits for a quorum for half of it.
 pub(super) const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
@@ -27,17 +28,6 @@ pub(super) struct Source {
     runtime: Handle,
     /// The member id and the incarnation in the first answer.
     process: Option<(u64, u64)>,
-}
-
-/// The reason why a chain cannot be continued.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Gap {
-    #[error("entries were purged from the members' logs before they were stored")]
-    Purged,
-    #[error("the ensemble has another history than the archive, as after a rollback of all disks")]
-    OtherHistory,
-    #[error("stored chunks or their backup are missing")]
-    MissingChunks,
 }
 
 impl Source {
@@ -61,18 +51,7 @@ impl Source {
 
     /// Compares the last archived entries with those of the member. `None` if it continues them.
     pub fn gap_after(&mut self, archived: Position) -> Outcome<Option<Gap>> {
-        let mut position = Position::before(archived.anchor);
-        loop {
-            let Some(page) = self.read(Some(position.next))? else { return Ok(Some(Gap::Purged)) };
-            if page.seal.last.index < archived.next.saturating_sub(1) {
-                return Ok(Some(Gap::OtherHistory));
-            }
-            let known = page.entries.partition_point(|entry| entry.id.index < archived.next);
-            position = position.after(&page.entries[..known]);
-            if position.next == archived.next {
-                return Ok((position != archived).then_some(Gap::OtherHistory));
-            }
-        }
+        archived.gap_in(|index| self.read(Some(index)))
     }
 
     /// Returns `None` if the entry is purged.

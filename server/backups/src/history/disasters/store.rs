@@ -1,0 +1,101 @@
+//! A destination in memory. Its objects know the truth about themselves, which only the checks read.
+
+use std::collections::BTreeMap;
+
+use zke_storage::chunk::Seal;
+use zke_storage::{ArchiveHeader, Entry};
+use zke_tree::{EnsembleId, State};
+
+use super::ensemble::{Point, load};
+use crate::catalog::Listed;
+use crate::encryption::KeysId;
+use crate::error::{Error, ErrorKind};
+use crate::history::{Stock, needed_from};
+use crate::log::{Chain, ChainId, Chunk, Loaded, Note};
+use crate::replay::{Notice, Shelf};
+
+#[derive(Default)]
+pub struct Store {
+    /// In the order in which they were made.
+    pub backups: Vec<Object<Backup>>,
+    pub chunks: BTreeMap<(EnsembleId, ChainId, Chunk), Object<(Vec<Entry>, Option<Seal>)>>,
+    pub notes: BTreeMap<ChainId, Note>,
+}
+
+pub struct Object<T> {
+    pub content: T,
+    pub keys: KeysId,
+    pub is_damaged: bool,
+    /// The number of restores, reinstalls and rollbacks before it was made.
+    pub life: usize,
+    pub end: Point,
+}
+
+pub struct Backup {
+    pub listed: Listed,
+    pub header: ArchiveHeader,
+    pub snapshot: Vec<u8>,
+    pub true_ms: i64,
+}
+
+/// The store, as somebody reads it who has all keys or only one.
+pub struct Reader<'a>(pub &'a Store, pub Option<KeysId>);
+
+impl Store {
+    pub fn listing(&self) -> Vec<Listed> {
+        self.backups.iter().map(|backup| backup.content.listed.clone()).collect()
+    }
+
+    pub fn chains(&self) -> Vec<Chain> {
+        let mut all = Vec::<Chain>::new();
+        for &(ensemble, id, chunk) in self.chunks.keys() {
+            if all.last().is_none_or(|last| (last.ensemble, last.id) != (ensemble, id)) {
+                all.push(Chain { ensemble, id, note: self.notes.get(&id).copied(), chunks: Vec::new() });
+            }
+            all.last_mut().unwrap().chunks.push(chunk);
+        }
+        all
+    }
+
+    /// Like `LogStore::recent`, with the backups of all ensemble ids.
+    pub fn stock(&self, ensemble: EnsembleId, keys: KeysId, now_ms: i64) -> Stock {
+        let own = Vec::from_iter(self.listing().into_iter().filter(|it| it.is_of(&ensemble.to_string())));
+        let (from, mut chains) = (needed_from(&own, keys, now_ms), self.chains());
+        chains.retain(|chain| chain.ensemble == ensemble);
+        for chain in &mut chains {
+            let is_old = |chunk: &Chunk| chunk.name.end.next <= from(chain.id);
+            let last =
+                chain.chunks.iter().copied().filter(is_old).max_by_key(|it| (it.name.end, it.stored_ms));
+            chain.chunks.retain(|chunk| !is_old(chunk) || Some(*chunk) == last);
+        }
+        Stock { ensemble, chains, backups: self.listing() }
+    }
+}
+
+impl Reader<'_> {
+    fn open<'a, T>(&self, object: &'a Object<T>) -> Result<&'a T, Error> {
+        match object {
+            _ if self.1.is_some_and(|keys| keys != object.keys) => {
+                Err(Error::new(ErrorKind::WrongKey, "another key"))
+            }
+            Object { is_damaged: true, .. } => Err(Error::new(ErrorKind::Corrupt, "damaged")),
+            _ => Ok(&object.content),
+        }
+    }
+}
+
+impl Shelf for Reader<'_> {
+    fn load(&self, base: &Listed) -> Result<(State, ArchiveHeader), Error> {
+        let backup =
+            self.open(self.0.backups.iter().find(|it| it.content.listed.path == base.path).unwrap())?;
+        Ok((load(&backup.snapshot), backup.header.clone()))
+    }
+
+    fn load_each(&self, ensemble: EnsembleId, chunks: Vec<(ChainId, Chunk)>) -> impl Iterator<Item = Loaded> {
+        chunks
+            .into_iter()
+            .map(move |(chain, chunk)| self.open(&self.0.chunks[&(ensemble, chain, chunk)]).cloned())
+    }
+
+    fn tell(&self, _: Notice) {}
+}
