@@ -60,6 +60,38 @@ fn undo(shell: &Shell) -> Result<()> {
     Ok(())
 }
 
+/// A loop empties a directory. A second server, which has the same zxids, has archived its log to the same destination.
+#[test]
+fn the_command_after_a_history_works_as_printed() -> Result<()> {
+    let setup = "TO=$PWD/b; export ZKE_BACKUP_KEY_FILE=$PWD/key TMPDIR=$PWD";
+    let ((servers, shell), (others, other_shell)) = (filled(setup)?, filled(setup)?);
+    let socket = |servers: &Ensemble| servers[0].data().join("admin.sock").display().to_string();
+    let archive =
+        |servers| format!("zkd archive-log --to $TO --socket {} --interval-seconds 1", socket(servers));
+    let _archivers =
+        [shell.start_program("own", &archive(&servers))?, shell.start_program("other", &archive(&others))?];
+    shell.eventually("zke backups $TO --periods -o json | grep -c untilZxid", &["2"])?;
+    let fill = "for n in 1 2 3; do zke create /orders/$n paid --parents; done";
+    other_shell.expect(
+        &format!("{fill}; zke set /orders/1 other; zke set /orders/2 other; zke set /orders/3 other"),
+        &[],
+    )?;
+    shell.expect(&format!("{fill}; for n in 1 2 3; do zke rm /orders/$n; done"), &[])?;
+    let own = shell
+        .run(&format!("zkd backup --socket {} --name id --to ids >notes 2>&1; ls ids", socket(&servers)))?;
+    let history = format!(
+        "command zke --data-dir {} history /orders -r --backup $TO --of {}",
+        servers[0].data().display(),
+        own.trim()
+    );
+    shell.eventually(&history, &["deleted 3 znodes"])?;
+    let printed = shell.run(&history)?;
+    let command = printed.trim().lines().last().context("find the command")?;
+    let moment = command.split('\'').nth(1).context("find the moment")?;
+    shell.expect(&format!("zke get /orders/3 --backup $TO --at '{moment}'"), &["paid"])?;
+    shell.expect(&format!("command {command}"), &["3 znodes created"]).map(drop)
+}
+
 fn store_a_result(shell: &Shell) -> Result<()> {
     let replay = "zkd replay $TO --name result --until";
     let report = || {
@@ -113,6 +145,40 @@ fn a_deletion_is_found_in_the_history_and_undone() -> Result<()> {
     ensure!(!shell.run("ls d/*")?.contains("bad.zks"));
     undo(&shell)?;
     store_a_result(&shell)
+}
+
+#[test]
+fn a_history_names_each_gap_and_continues_at_the_next_backup() -> Result<()> {
+    let (servers, shell) = filled("export ZKE_BACKUP_KEY_FILE=key")?;
+    let socket = servers[0].data().join("admin.sock");
+    let archive = format!("zkd archive-log --to b --socket {} --interval-seconds 1", socket.display());
+    let _archiver = shell.start_program("archiver", &archive)?;
+    shell.eventually("zke backups b", &["RESTORABLE FROM"])?;
+    // Returns the first chunk that has the new znode. Its name ends with the zxid of its seal.
+    let create = |name: &str| {
+        let zxid = shell.expect(&format!("zke create /{name} >notes && zke stat /{name} -o json"), &[])?;
+        let zxid = zxid.parse::<Value>()?["czxid"].take();
+        shell.expect(&format!("zke ls --backup b --at {zxid}"), &[name])?;
+        let chunks = shell.run("ls b/zke-log/*/*.age")?;
+        let sealed = |chunk: &&str| {
+            let hex = |text: &str| u64::from_str_radix(text.trim_start_matches("0x"), 16).ok();
+            chunk.rsplit('-').next().and_then(|end| hex(end.split('.').next()?))
+                >= zxid.as_str().and_then(hex)
+        };
+        Ok::<_, anyhow::Error>(chunks.lines().find(sealed).context("find the chunk")?.to_owned())
+    };
+    let damaged = create("first")?;
+    create("between")?;
+    shell.expect("zke backup --to b --name second", &[])?;
+    create("second")?;
+    let lost = create("third")?;
+    create("fourth")?;
+    let history = shell.expect(
+        &format!("echo >> {damaged} && rm {lost} && zke history / -r --backup b"),
+        &["are unknown: the chunk", "/second", "Later ones are unknown: the archived log has a gap"],
+    )?;
+    ensure!(["/first", "/third", "/fourth"].iter().all(|path| !history.contains(path)));
+    Ok(())
 }
 
 mod bucket {

@@ -1,5 +1,6 @@
-//! The log archive in a folder. `bucket/chain.rs` has the faults.
+//! The log archive in a folder. `bucket/chain.rs` has the faults of a store.
 
+mod histories;
 pub mod scene;
 
 use zke_kit::ports::free_ports;

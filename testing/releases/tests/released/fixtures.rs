@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use zke_releases::{RELEASES, Release};
 
 use self::archives::{BACKUP, ENCRYPTED};
-use self::chain::{CHAIN, VERSION_WITHOUT_CHAIN};
+use self::chain::{CHAIN, RUNNING_CHAIN, VERSION_WITHOUT_CHAIN};
 use self::directories::{ENSEMBLE, STANDALONE};
 use self::follow::{FOLLOWING, TAKEN_OVER};
 use self::subtree::SUBTREE;
@@ -71,9 +71,14 @@ fn the_archived_log_of_each_release_and_of_this_build_is_replayed() -> Result<()
     CHAIN.expect_recorded()
 }
 
+#[test]
+fn the_archived_log_of_each_release_is_continued_pruned_and_restored() -> Result<()> {
+    RUNNING_CHAIN.expect_recorded()
+}
+
 /// Makes all fixtures of a release with its server. Later ones are made from earlier ones.
 pub fn record(zkd: &Path, release: Release) -> Result<()> {
-    let all = [STANDALONE, ENSEMBLE, BACKUP, ENCRYPTED, SUBTREE, FOLLOWING, TAKEN_OVER, CHAIN];
+    let all = [STANDALONE, ENSEMBLE, BACKUP, ENCRYPTED, SUBTREE, FOLLOWING, TAKEN_OVER, CHAIN, RUNNING_CHAIN];
     for fixture in all.iter().filter(|fixture| fixture.exists_in(release)) {
         let folder = release.folder()?.join(fixture.folder);
         fs::create_dir_all(&folder)?;
@@ -86,7 +91,7 @@ pub fn record(zkd: &Path, release: Release) -> Result<()> {
 impl Fixture {
     fn exists_in(&self, release: Release) -> bool {
         release.apply_level >= self.since_level
-            && (self.folder, release.version) != (CHAIN.folder, VERSION_WITHOUT_CHAIN)
+            && !(self.folder.ends_with(CHAIN.folder) && release.version == VERSION_WITHOUT_CHAIN)
     }
 
     fn answers(&self, zkd: &Path, folder: &Path) -> Result<String> {

@@ -32,6 +32,7 @@ fn backups_work_under_the_policies_of_a_bucket() {
     let _turn = turn();
     let scene = Scene::new(Store::s3().unwrap());
     locked_objects(&scene);
+    refused_listings(&scene);
     archived_objects(&scene);
     required_kms_key(&scene);
     proxy_and_virtual_host(&scene);
@@ -52,6 +53,15 @@ fn locked_objects(scene: &Scene) {
     );
     pruned.failed("AccessDenied", "locked against deletion");
     assert_eq!(names(scene, "lock"), ["held.zks", "new.zks"]);
+}
+
+fn refused_listings(scene: &Scene) {
+    let blind = enforce(scene, (403, "AccessDenied"), |head| head.contains("list-type=2"));
+    let ended = backup(scene, "blind", "first", &[("AWS_ENDPOINT_URL", &blind.url)]);
+    ended.succeeded();
+    assert!(ended.stderr.contains("does not record its order"), "{}", ended.stderr);
+    assert!(!backup(scene, "blind", "second", &[]).stderr.contains("does not record its order"));
+    assert_eq!(names(scene, "blind"), ["first.zks", "second.zks"]);
 }
 
 fn archived_objects(scene: &Scene) {

@@ -39,7 +39,7 @@ pub struct Scene {
 pub struct Tree(Vec<String>, Stat);
 
 impl Tree {
-    fn of(server: &Server) -> Tree {
+    pub fn of(server: &Server) -> Tree {
         let (mut client, _) = Raw::connect(server.address);
         let Ok(Response::Children { mut children }) = client.call(raw::children("/load")) else {
             panic!("/load cannot be listed")
