@@ -114,6 +114,7 @@ impl Printer<'_> {
         let timeline = past.timeline(self.asked.until)?;
         let Spans { mut spans, end_after_gap_ms } = timeline.spans(self.asked.since, self.asked.until)?;
         let (mut from_ms, mut until_ms, mut failure) = (None, None, None);
+        let mut is_damaged = false;
         for span in &mut spans {
             if let Some(gap) = &span.gap {
                 self.note_gap(gap);
@@ -128,6 +129,7 @@ impl Printer<'_> {
                     Ok(end_ms) => break Some(end_ms),
                     Err(error) => failure.insert(error),
                 };
+                is_damaged |= !matches!(error.kind, ErrorKind::NotCovered | ErrorKind::WrongKey);
                 let (index, known_ms) = self.sealed.take().unwrap_or((span.start_index(), start_ms));
                 until_ms = from_ms.map(|_| known_ms);
                 let restart_ms = span.restart_after(index);
@@ -177,7 +179,8 @@ impl Printer<'_> {
             Moment::Time(until_ms)
         ));
         self.deletions.largest.as_ref().inspect(|largest| output::note(&advice(largest, &timeline, options)));
-        Ok(())
+        // The warnings have named the damaged files.
+        if is_damaged { Err(Exit::Failed.into()) } else { Ok(()) }
     }
 
     fn note_gap(&mut self, gap: &str) {

@@ -174,8 +174,13 @@ fn a_history_names_each_gap_and_continues_at_the_next_backup() -> Result<()> {
     let lost = create("third")?;
     create("fourth")?;
     let history = shell.expect(
-        &format!("echo >> {damaged} && rm {lost} && zke history / -r --backup b"),
-        &["are unknown: the chunk", "/second", "Later ones are unknown: the archived log has a gap"],
+        &format!("echo >> {damaged} && rm {lost} && zke history / -r --backup b || echo exit $?"),
+        &[
+            "are unknown: the chunk",
+            "/second",
+            "Later ones are unknown: the archived log has a gap",
+            "exit 1",
+        ],
     )?;
     ensure!(["/first", "/third", "/fourth"].iter().all(|path| !history.contains(path)));
     Ok(())
