@@ -91,7 +91,7 @@ impl<'a> Branch<'a> {
         chains.sort_by_key(|chain| chain.id);
         let all = chains.iter().flat_map(|chain| chain.chunks.iter().map(|chunk| (chain.id, chunk)));
         let mut chunks = Vec::from_iter(all);
-        chunks.sort_by(|one, other| one.1.name.cmp(&other.1.name));
+        chunks.sort_by_key(|chunk| chunk.1.name);
         let mut ends = Vec::from_iter(chunks.iter().map(|(_, chunk)| chunk.name.end));
         ends.sort();
         let (mut seals, mut stretches, mut next) = (Vec::new(), Vec::<Stretch>::new(), 0);
