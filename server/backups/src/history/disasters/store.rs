@@ -14,11 +14,13 @@ use crate::history::{Stock, needed_from};
 use crate::log::{Chain, ChainId, Chunk, Loaded, Note};
 use crate::replay::{Notice, Shelf};
 
+type ChunkContent = (Vec<Entry>, Option<Seal>);
+
 #[derive(Default)]
 pub struct Store {
     /// In the order in which they were made.
     pub backups: Vec<Object<Backup>>,
-    pub chunks: BTreeMap<(EnsembleId, ChainId, Chunk), Object<(Vec<Entry>, Option<Seal>)>>,
+    pub chunks: BTreeMap<(EnsembleId, ChainId, Chunk), Object<ChunkContent>>,
     pub notes: BTreeMap<ChainId, Note>,
 }
 
