@@ -79,6 +79,7 @@ const MANUAL: &[&str] = &[
     "cost::",
     "e2e::many_ensembles::",
     "e2e::restore::benchmark::",
+    "lib-zke_backups::history::disasters::bench::",
     "released::record",
     "sim::mutants::",
     "zkd::console::benchmark::",
