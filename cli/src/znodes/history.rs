@@ -247,7 +247,7 @@ impl Printer<'_> {
 
 /// Describes the largest series of deletions, and ends with the command that undoes it.
 fn advice(Largest { root, deleted, chain }: &Largest, timeline: &Timeline<'_>, options: &Options) -> String {
-    let Deleted { first: (zxid, time_ms, session), znodes } = *deleted;
+    let Deleted { first: (zxid, time_ms, session), znodes, has_others } = *deleted;
     // The moment is the zxid before the deletion.
     let moment = match timeline.unique(Zxid(zxid.0 - 1), *chain) {
         Moment::Zxid(_) => Moment::Zxid(zxid),
@@ -255,9 +255,10 @@ fn advice(Largest { root, deleted, chain }: &Largest, timeline: &Timeline<'_>, o
     };
     let config = options.lacks_server.then_some(USUAL_CONFIG);
     format!(
-        "The largest deletion is in {}: from {}, session {session} deleted {}.\nTo put {} back, run this{}:\n  {}",
+        "The largest deletion is in {}: from {}, session {session}{} deleted {}.\nTo put {} back, run this{}:\n  {}",
         printable(root, ""),
         Moment::Time(time_ms),
+        if has_others { " and others" } else { "" },
         counted(znodes, "znode"),
         if znodes == 1 { "it" } else { "them" },
         if options.lacks_server { " on a server, with the path of its configuration" } else { "" },

@@ -84,7 +84,7 @@ fn the_command_after_a_history_works_as_printed() -> Result<()> {
         servers[0].data().display(),
         own.trim()
     );
-    shell.eventually(&history, &["deleted 3 znodes"])?;
+    shell.eventually(&history, &["and others deleted 3 znodes"])?;
     let printed = shell.run(&history)?;
     let command = printed.trim().lines().last().context("find the command")?;
     let moment = command.split('\'').nth(1).context("find the moment")?;

@@ -18,7 +18,7 @@ use crate::output::{BAD, PLAIN, cell, paint};
 use crate::znodes::below;
 use crate::znodes::document::{Node, acl_text};
 
-pub const HEAD: &str = "TIME                      ZXID             OPERATION              SESSION             USER                            PATH";
+pub const HEAD: &str = "TIME                      ZXID                OPERATION              SESSION             USER                            PATH";
 
 /// One change of one znode.
 pub struct Change {
@@ -194,7 +194,7 @@ impl Change {
         let [session, users] =
             [self.session.map(|it| it.to_string()), users].map(|it| it.unwrap_or("-".to_owned()));
         let (time, zxid) = (Moment::Time(self.time_ms), self.zxid.to_string());
-        let line = format!("{time}  {zxid:15}  {operation:21}  {session:18}  {users:30}  {}", self.path);
+        let line = format!("{time}  {zxid:18}  {operation:21}  {session:18}  {users:30}  {}", self.path);
         let data = self.data.as_ref().map(|data| match str::from_utf8(data) {
             Ok(text) => format!("  data: {text}"),
             Err(_) => format!("  data: {}", data.escape_ascii()),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zke_backups::Moment;
 
 /// The options of `history` that `restore` needs too. Logins are not among them.
-const REPEATED: [&str; 20] = [
+const REPEATED: [&str; 19] = [
     "kubeconfig",
     "context",
     "namespace",
@@ -25,7 +25,6 @@ const REPEATED: [&str; 20] = [
     "service-account",
     "ca-secret",
     "encryption-secret",
-    "hosts",
 ];
 /// The configuration of a server from the packages.
 pub const USUAL_CONFIG: &str = "/etc/zkd/zoo.cfg";

@@ -47,6 +47,14 @@ pub struct Deleted {
     /// The zxid, the time and the session of the first deletion.
     pub first: (Zxid, i64, SessionId),
     pub znodes: u64,
+    /// Whether other sessions than the first have deleted some of them.
+    pub has_others: bool,
+}
+
+impl Deleted {
+    fn and_one_by(self, session: SessionId) -> Deleted {
+        Deleted { znodes: self.znodes + 1, has_others: self.has_others || session != self.first.2, ..self }
+    }
 }
 
 impl Deletions {
@@ -64,13 +72,13 @@ impl Deletions {
             return;
         }
         let mut series = self.continued(session, previous, change);
-        let own = Deleted { first: (change.zxid, now_ms, session), znodes: 1 };
-        let subtree = series.below.remove(path).map_or(own, |it| Deleted { znodes: it.znodes + 1, ..it });
+        let own = Deleted { first: (change.zxid, now_ms, session), znodes: 1, has_others: false };
+        let subtree = series.below.remove(path).map_or(own, |it| it.and_one_by(session));
         let (created, mut best) = (self.created.remove(path).map(|(zxid, _)| zxid), (path, subtree));
         for above in successors(parent(path), |it| parent(it)).take_while(|it| below(top, it).is_some()) {
             // The moment before the first deletion would not bring back a newer znode, such as the item of a queue.
             let earlier = series.below.get(above).filter(|it| created < Some(it.first.0));
-            let deleted = earlier.map_or(subtree, |it| Deleted { znodes: it.znodes + 1, ..*it });
+            let deleted = earlier.map_or(subtree, |it| it.and_one_by(session));
             series.below.insert(above.to_owned(), deleted);
             best = if deleted.znodes > best.1.znodes { (above, deleted) } else { best };
         }
