@@ -12,6 +12,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("bucket", &["backups"]),
     ("checks", &["take-over"]),
     ("claim", &["backups"]),
+    ("command", &["restore"]),
     ("destination", &["backups"]),
     ("in_place", &["restore"]),
     ("latest", &["restore"]),
