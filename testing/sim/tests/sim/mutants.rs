@@ -67,7 +67,7 @@ impl Find {
 const FINDS: [Find; 32] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
-    find("unsynced-vote", "ASSERTION", 4).and_by("EQ", "no_term_has_two_leaders_when_all_lost_their_power"),
+    find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
     find("unsynced-snapshot", "START", 5),
     find("cut-tail", "LIN", 4),
     find_by_script("reused-id", "DUR", "a_blank_disk_cannot_vote_in_place_of_a_lost_disk"),
