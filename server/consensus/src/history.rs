@@ -154,6 +154,13 @@ impl History {
         })
     }
 
+    /// Returns the index of the first entry in the log whose term is above `term`.
+    pub(crate) fn first_after_term(&self, term: u64) -> Option<u64> {
+        let last = self.log.last().filter(|last| last.term > term)?;
+        let first = self.log.purged().map_or(0, |purged| purged.index + 1);
+        (first <= last.index).then(|| self.own_log().start_of(term + 1, first..last.index + 1))
+    }
+
     /// Called when this member has met another history, and no quorum has decided between them.
     pub(crate) fn on_dispute(&self) {
         #[cfg(feature = "fault")]

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 32] = [
+pub const MUTANTS: [&str; 35] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -66,6 +66,9 @@ pub const MUTANTS: [&str; 32] = [
     "reported-vote-adopted",
     "link-before-comparison",
     "silent-dispute",
+    "second-leader-followed",
+    "inherited-commit",
+    "later-term-kept",
 ];
 
 /// Whether this mutant is enabled in this process.

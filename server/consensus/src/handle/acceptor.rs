@@ -8,8 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::{AsyncRuntime, Snapshot};
+use zke_storage::LogId;
 use zke_tree::MemberId;
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
@@ -29,7 +30,8 @@ use crate::snapshots::{Snapshots, transfer};
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
 use crate::transport::peer::{END_DEADLINE, FrameStream, Hello, Refusal, StreamKind};
-use crate::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, codec};
+use crate::types::stored::from_raft;
+use crate::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, codec, log_id};
 
 /// Interval between attempts to append a leader's entries while the log has no room for them.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -107,16 +109,16 @@ impl<R: AsyncRuntime> Acceptor<R> {
         // Raft limits the number of unanswered requests.
         let earlier_appends = Arc::new(parking_lot::Mutex::new(VecDeque::new()));
         let requests = stream::unfold(
-            (self.clone(), incoming, 0),
-            move |(inner, mut incoming, mut queued_bytes)| async move {
-                let frame = incoming.recv().await?;
+            (self.clone(), FrameStream { outgoing: outgoing.clone(), incoming }, 0),
+            move |(inner, mut stream, mut queued_bytes)| async move {
+                let frame = stream.incoming.recv().await?;
                 if queued_bytes > QUEUED_BYTES_MAX {
                     // Raft answers after it has given all earlier entries to the log.
                     inner.core.raft.with_raft_state(|_| ()).await.ok()?;
                     queued_bytes = 0;
                 }
                 queued_bytes += frame.len();
-                Some((inner.admit_append(from, frame).await?, (inner, incoming, queued_bytes)))
+                Some((inner.admit_append(from, frame, &stream).await?, (inner, stream, queued_bytes)))
             },
         );
         let (flushes, arrivals) = (self.flushes.clone(), earlier_appends.clone());
@@ -143,12 +145,18 @@ impl<R: AsyncRuntime> Acceptor<R> {
         &self,
         from: MemberId,
         frame: Bytes,
+        stream: &FrameStream,
     ) -> Option<AppendEntriesRequest<TypeConfig<R>>> {
         let bytes = frame.len() as u64;
         let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
         match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
             Ok(request) if !self.may_follow(request.vote, request.leader_commit, ids_of(&request)) => {
                 tracing::debug!("closing a replication stream: its leader has another history");
+            }
+            // Raft would refuse it too, but remember its commit.
+            Ok(request) if !self.is_current(request.vote) => {
+                let refusal = codec::encode_append_result::<R>(&Err(AppendError::HigherVote(self.vote())));
+                stream.outgoing.send(refusal).await.ok()?;
             }
             Ok(request) if self.wait_log_room(&request.entries, bytes).await => return Some(request),
             Ok(_) => tracing::debug!("closing a replication stream: the log has no room for the entries"),
@@ -210,11 +218,10 @@ impl<R: AsyncRuntime> Acceptor<R> {
         if !self.may_follow(header.vote, last, std::iter::empty()) {
             return Err(Refusal::HistoryConflict.into());
         }
-        let own_vote = self.core.raft.metrics().borrow_watched().vote;
-        if own_vote > header.vote {
+        if !self.is_current(header.vote) {
             // Raft would also refuse the snapshot, but only after the transfer. A former leader must not delay the
             // current one.
-            stream.send_last::<R>(Answer::Done { vote: own_vote }.encode()).await;
+            stream.send_last::<R>(Answer::Done { vote: self.vote() }.encode()).await;
             return Ok(());
         }
         // Its position alone does not show which entries a snapshot covers.
@@ -225,12 +232,28 @@ impl<R: AsyncRuntime> Acceptor<R> {
             self.on_contradiction(header.vote);
         }
         let snapshot = received?;
+        self.truncate_later_terms(header.vote, last).await?;
         let install =
             self.core.raft.install_full_snapshot(header.vote, Snapshot { meta: header.meta, snapshot });
         let response =
             transfer::working::<R, _>(&stream.outgoing, install).await.map_err(io::Error::other)?;
         stream.send_last::<R>(Answer::Done { vote: response.vote }.encode()).await;
         Ok(())
+    }
+
+    /// Removes the entries that a snapshot up to `last` covers, but that have a later term. They were never committed, and
+    /// Raft expects the id of a snapshot to be above those of the entries that it purges.
+    async fn truncate_later_terms(&self, vote: RaftVote, last: Option<RaftLogId>) -> io::Result<()> {
+        #[cfg(feature = "fault")]
+        let last = last.filter(|_| !is_on("later-term-kept"));
+        let Some(LogId { term, index }) = last.map(from_raft) else { return Ok(()) };
+        let Some(first) = self.history.first_after_term(term).filter(|first| *first <= index) else {
+            return Ok(());
+        };
+        // Raft truncates its log at a previous entry that does not match.
+        let prev_log_id = Some(log_id(term, first));
+        let request = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+        self.core.raft.append_entries(request).await.map(drop).map_err(io::Error::other)
     }
 
     async fn serve_probe(&self, hello: &Hello, mut stream: FrameStream) -> io::Result<()> {

@@ -21,6 +21,17 @@ impl<R: AsyncRuntime> Acceptor<R> {
         self.core.raft.server_metrics().borrow_watched().vote
     }
 
+    /// Whether the leader with this vote is neither deposed nor the second one of its term.
+    pub(super) fn is_current(&self, vote: RaftVote) -> bool {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("second-leader-followed")
+            && vote.leader_id.term == self.vote().leader_id.term
+        {
+            return true;
+        }
+        vote >= self.vote()
+    }
+
     /// Shows this member's history to a leader, and follows its verdict. Raft takes no part.
     pub(super) async fn serve_comparison(&self, mut stream: FrameStream) -> io::Result<()> {
         let outline = Some(self.history.outline());
@@ -50,8 +61,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
     ) -> bool {
         let excluded = |id| self.history.excludes(from_raft(id));
         let (is_conflict, is_excluded) = (committed.is_some_and(excluded), named.any(excluded));
-        // Raft itself refuses a deposed leader, and tells it the later vote.
-        if (is_conflict || is_excluded) && vote >= self.vote() {
+        // A deposed leader is told the later vote instead.
+        if (is_conflict || is_excluded) && self.is_current(vote) {
             if is_conflict {
                 self.on_contradiction(vote);
             }

@@ -88,8 +88,8 @@ impl<F: Fn(u64) -> Option<Sample>> Log<F> {
         samples
     }
 
-    /// Returns the first of these indexes whose entry has the `term` of the last one.
-    fn start_of(&self, term: u64, Range { mut start, end }: Range<u64>) -> u64 {
+    /// Returns the first of these indexes whose entry has at least this `term`. The last one has.
+    pub(super) fn start_of(&self, term: u64, Range { mut start, end }: Range<u64>) -> u64 {
         let is_earlier = |index| (self.sample_at)(index).is_none_or(|sample| sample.id.term < term);
         let mut last = if is_earlier(start) { end - 1 } else { start };
         while start < last {

@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 32] = [
+const FINDS: [Find; 35] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -109,6 +109,13 @@ const FINDS: [Find; 32] = [
         "old_disks::a_returning_member_gets_no_lease_from_its_former_leader",
     ),
     find_by_script("silent-dispute", "LIVE", "old_disks::only_a_quorum_decides_between_two_histories"),
+    find_by_script(
+        "second-leader-followed",
+        "LIVE",
+        "old_disks::a_leader_steps_down_for_an_election_that_it_has_forgotten",
+    ),
+    find_by_script("inherited-commit", "MODEL", "old_disks::a_leader_announces_only_commits_that_it_has"),
+    find_by_script("later-term-kept", "LIVE", "old_disks::a_snapshot_replaces_entries_of_a_later_term"),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

@@ -40,7 +40,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for PeerClient<R> {
         Box::pin(async move {
             if self.purpose == Purpose::Heartbeats {
                 let request = input.next().await.ok_or_else(closed::<R>)?;
-                return Ok(stream::iter([self.heartbeat(&request).await]).boxed());
+                return Ok(stream::iter([self.heartbeat(request).await]).boxed());
             }
             let mut input = Some(pace::<R>(input, self.target, self.followers.clone()));
             let mut idle = self.appends.clone().lock_owned().await;

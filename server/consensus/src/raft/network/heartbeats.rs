@@ -37,7 +37,13 @@ pub(super) struct Heartbeats<R: AsyncRuntime> {
 
 impl<R: AsyncRuntime> PeerClient<R> {
     /// Sends a heartbeat, and returns the next answer of the member.
-    pub(super) async fn heartbeat(&mut self, request: &AppendEntriesRequest<TypeConfig<R>>) -> Answer<R> {
+    pub(super) async fn heartbeat(&mut self, mut request: AppendEntriesRequest<TypeConfig<R>>) -> Answer<R> {
+        // A new leader repeats the last commit that it has heard of. After a rollback of the others, it may lack that entry.
+        let is_inherited =
+            request.leader_commit.is_some_and(|id| codec::term_of(&id) < request.vote.leader_id.term);
+        #[cfg(feature = "fault")]
+        let is_inherited = is_inherited && !zke_tree::fault::is_on("inherited-commit");
+        request.leader_commit.take_if(|_| is_inherited);
         let mut heartbeats = match self.heartbeats.take() {
             Some(heartbeats) => heartbeats,
             None => {
@@ -45,7 +51,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
                 Heartbeats { stream: opened.map_err(unreachable::<R>)?, unanswered: VecDeque::new() }
             }
         };
-        match heartbeats.exchange(self, codec::encode_append(request)).await? {
+        match heartbeats.exchange(self, codec::encode_append(&request)).await? {
             Ok(matching) => {
                 self.heartbeats = Some(heartbeats);
                 Ok(Ok(matching))

@@ -4,14 +4,25 @@ use std::time::Duration;
 
 use zke_consensus::Options;
 use zke_sim::World;
-use zke_sim::commands::create;
+use zke_sim::commands::{create, create_with};
 use zke_sim::world::{self, End};
-use zke_storage::{Log, LogOptions, Vote};
+use zke_storage::{Entry, Log, LogId, LogOptions, Payload, Vote};
 
 use super::DEADLINE;
 
 fn with_snapshots() -> Options {
     Options { snapshot_entries: Some(10), ..Options::default() }
+}
+
+fn with_short_logs() -> Options {
+    Options { snapshot_log_bytes: Some(4 << 10), ..Options::default() }
+}
+
+/// Writes until a log of short segments is purged.
+async fn outrun(world: &World, member: usize) {
+    for write in 0..200 {
+        world.propose_and_wait(member, create_with(format!("/missed-{write}"), vec![7; 100])).await;
+    }
 }
 
 async fn lead(world: &World, member: usize) {
@@ -90,19 +101,19 @@ fn only_a_quorum_decides_between_two_histories() {
 }
 
 /// A member returns with the same history, but with a vote from an election that the others have lost with their disks.
-/// Another member has won it in the leader's term, or the leader has won it in a later one.
+/// The leader has won it in a later term, or one of the other two in the leader's term.
 #[test]
 fn a_leader_steps_down_for_an_election_that_it_has_forgotten() {
-    for later_terms in [0, 5] {
+    for (later_terms, after_leader) in [(0, 2), (0, 1), (5, 0)] {
         world::run(later_terms, move |world| async move {
             let first = world.start_with_session(3).await;
             let disks = [0, 1, 2].map(|member| world.copy_disk(member));
             world.member(first).hand_over().await.expect("the others have caught up");
             world.propose_and_wait(first, create("/second-term")).await;
             let leader = world.leader().expect("a write was committed");
-            let [returning, third] = [1, 2].map(|next| (leader + next) % 3);
+            let returning = (leader + 1) % 3;
             let id = |member| world.member(member).origin().member;
-            let winner = id(if later_terms == 0 { third } else { leader }).0;
+            let winner = id((leader + after_leader) % 3).0;
             let term = world.member(leader).status().term.0 + later_terms;
 
             let options =
@@ -117,4 +128,62 @@ fn a_leader_steps_down_for_an_election_that_it_has_forgotten() {
             assert!(world.member(returning).status().term.0 > term, "MODEL: term {term} was used again");
         });
     }
+}
+
+/// A member hears of a commit, but gets no entries. Then the others are rolled back, and it is elected.
+#[test]
+fn a_leader_announces_only_commits_that_it_has() {
+    for seed in 0..3 {
+        world::run(seed, move |world| async move {
+            let leader = world.start_with_session(3).await;
+            let [behind, old] = [1, 2].map(|next| (leader + next) % 3);
+            let disk = world.copy_disk(old);
+            world.propose_and_wait(behind, create("/kept")).await;
+            world.cut_off(behind);
+            outrun(&world, leader).await;
+            world.network().limit_frames(leader, 150);
+            world.heal();
+            world.sleep(Duration::from_secs(2)).await;
+            assert!(!world.exists(behind, "/missed-0"), "the member has caught up");
+
+            for member in [leader, old] {
+                world.end(member, End::Kill).await;
+            }
+            world.set_flush_time_ms(behind, Some(100..101));
+            world.replace_disk(old, disk);
+            world.boot(old).await;
+            let follows =
+                world.holds_within(DEADLINE, || world.serves(old) && world.exists(old, "/kept")).await;
+            assert!(follows && world.is_well(old), "MODEL: seed {seed}: the follower has failed");
+        });
+    }
+}
+
+/// A member has led a term whose first entry reached nobody. The next leader's snapshot ends in the term before.
+#[test]
+fn a_snapshot_replaces_entries_of_a_later_term() {
+    world::run_with(1, with_short_logs(), |world| async move {
+        world.set_segment_bytes(4 << 10);
+        let leader = world.start_with_session(3).await;
+        let [away, third] = [1, 2].map(|next| (leader + next) % 3);
+        let id = world.member(away).origin().member;
+        world.end(away, End::Stop).await;
+        let disk = world.copy_disk(away);
+        let options = LogOptions { segment_bytes: 4 << 10, ..LogOptions::new(id) };
+        let (mut log, _) = Log::open(disk.clone(), options).expect("a copy opens");
+        let last = log.reader().last().expect("the log has entries");
+        let blank = LogId { term: last.term + 1, index: last.index + 1 };
+        log.save_vote(Vote { term: blank.term, member: Some(id.0), committed: true });
+        log.append(&[Entry { id: blank, payload: Payload::Blank }]);
+        log.flush().expect("the disk works");
+
+        outrun(&world, leader).await;
+        for member in [third, leader] {
+            lead(&world, member).await;
+        }
+        world.replace_disk(away, disk.kill());
+        world.boot(away).await;
+        world.wait_serving(away, DEADLINE).await;
+        assert!(world.has_installed_snapshot(away) && world.exists(away, "/missed-0"));
+    });
 }
