@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 35] = [
+pub const MUTANTS: [&str; 36] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -69,6 +69,7 @@ pub const MUTANTS: [&str; 35] = [
     "second-leader-followed",
     "inherited-commit",
     "later-term-kept",
+    "rival-writes-ignored",
 ];
 
 /// Whether this mutant is enabled in this process.

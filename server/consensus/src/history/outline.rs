@@ -153,6 +153,10 @@ impl<F: Fn(u64) -> Option<Sample>> Log<F> {
 }
 
 impl Outline {
+    pub(crate) fn has_proposal_of(&self, term: u64) -> bool {
+        self.samples.iter().any(|sample| sample.id.term == term && sample.checksum.is_some())
+    }
+
     pub(crate) fn write(&self, out: &mut BytesMut) {
         out.put_u64(self.incarnation);
         out.put_u8(self.committed.is_some().into());

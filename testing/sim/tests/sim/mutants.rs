@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 35] = [
+const FINDS: [Find; 36] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -116,6 +116,11 @@ const FINDS: [Find; 35] = [
     ),
     find_by_script("inherited-commit", "MODEL", "old_disks::a_leader_announces_only_commits_that_it_has"),
     find_by_script("later-term-kept", "LIVE", "old_disks::a_snapshot_replaces_entries_of_a_later_term"),
+    find_by_script(
+        "rival-writes-ignored",
+        "DUR",
+        "old_disks::the_writes_of_a_second_leader_of_a_term_are_kept",
+    ),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

@@ -11,6 +11,7 @@ use zke_tree::fault::is_on;
 
 use super::{CALL_DEADLINE, PeerClient};
 use crate::history::frames::{Answer, Verdict};
+use crate::history::outline::Outline;
 use crate::transport::dials::first_answer;
 use crate::transport::peer::{self, FrameStream, StreamKind};
 use crate::types::{RaftVote, TypeConfig, codec};
@@ -38,7 +39,14 @@ impl<R: AsyncRuntime> PeerClient<R> {
         #[cfg(feature = "fault")]
         let outline = outline.filter(|_| !is_on("uncompared-history"));
         let term = vote.leader_id.term;
-        if outline.as_ref().is_none_or(|outline| self.history.contains(term, outline)) {
+        // The writes of another leader of this term are not in this log, although a purged entry may have the same id.
+        let has_rival = their_vote.committed && their_vote.leader_id.term == term && their_vote != vote;
+        #[cfg(feature = "fault")]
+        let has_rival = has_rival && !is_on("rival-writes-ignored");
+        let is_contained = |outline: &Outline| {
+            !(has_rival && outline.has_proposal_of(term)) && self.history.contains(term, outline)
+        };
+        if outline.as_ref().is_none_or(is_contained) {
             self.followers.lock().admit(self.target, term, outline.map(|outline| outline.incarnation));
             return Ok(());
         }

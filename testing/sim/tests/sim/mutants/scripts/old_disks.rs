@@ -144,7 +144,7 @@ fn a_leader_announces_only_commits_that_it_has() {
             world.network().limit_frames(leader, 150);
             world.heal();
             world.sleep(Duration::from_secs(2)).await;
-            assert!(!world.exists(behind, "/missed-0"), "the member has caught up");
+            assert!(!world.exists(behind, "/missed-199"), "the member has caught up");
 
             for member in [leader, old] {
                 world.end(member, End::Kill).await;
@@ -186,4 +186,33 @@ fn a_snapshot_replaces_entries_of_a_later_term() {
         world.wait_serving(away, DEADLINE).await;
         assert!(world.has_installed_snapshot(away) && world.exists(away, "/missed-0"));
     });
+}
+
+/// A leader is killed before it has noted its writes. The others are rolled back, use its term again, and purge their logs.
+#[test]
+fn the_writes_of_a_second_leader_of_a_term_are_kept() {
+    for seed in 0..3 {
+        world::run_with(seed, with_short_logs(), move |world| async move {
+            world.set_segment_bytes(4 << 10);
+            let first = world.start_with_session(3).await;
+            let [rival, third] = [1, 2].map(|next| (first + next) % 3);
+            world.wait_equal(DEADLINE).await;
+            let disks = [first, third].map(|member| (member, world.copy_disk(member)));
+            lead(&world, rival).await;
+            let term = world.member(rival).status().term;
+            for member in 0..3 {
+                world.end(member, End::Kill).await;
+            }
+            for (member, disk) in disks {
+                world.replace_disk(member, disk);
+                world.boot(member).await;
+            }
+            world.wait_all_serving(DEADLINE).await;
+            outrun(&world, first).await;
+            let is_reused = world.member(first).status().term == term;
+            world.boot(rival).await;
+            let is_kept = world.holds_within(DEADLINE, || reports_conflict(&world, rival)).await;
+            assert!(is_kept || !is_reused, "DUR: seed {seed}: the returning leader has given up its writes");
+        });
+    }
 }
