@@ -4,6 +4,7 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Error, Result};
+use zke_report::Reason;
 
 /// An exit code. If it is returned as an error, the program ends without a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -38,19 +39,20 @@ impl Exit {
     pub fn of(error: &Error) -> Self {
         let code = error.downcast_ref::<Failure>().map(|failure| failure.0);
         let of_backup = |error: &zke_backups::Error| match error.kind {
-            zke_backups::ErrorKind::InvalidRequest => Self::Usage,
-            kind => Self::of_reason(&format!("{kind:?}")),
+            Reason::InvalidRequest => Self::Usage,
+            kind => Self::of_reason(kind),
         };
         code.or(error.downcast_ref().copied()).or(error.downcast_ref().map(of_backup)).unwrap_or(Self::Failed)
     }
 
-    /// Returns the code for a reason in a report of `zkd`. The kinds of errors in `zke_backups` have the same names.
-    pub fn of_reason(reason: &str) -> Self {
+    /// Returns the code for a reason in a report of `zkd`.
+    pub fn of_reason(reason: Reason) -> Self {
+        use Reason::*;
         match reason {
-            "NotFound" | "BucketNotFound" | "PathNotFound" | "NotCovered" => Self::NotFound,
-            "AccessDenied" | "WrongKey" | "QuotaExceeded" => Self::Denied,
-            "MemberSilent" | "StoreUnreachable" => Self::Unavailable,
-            "DiskNotBlank" => Self::Conflict,
+            NotFound | BucketNotFound | PathNotFound | NotCovered => Self::NotFound,
+            AccessDenied | WrongKey | QuotaExceeded => Self::Denied,
+            MemberSilent | StoreUnreachable => Self::Unavailable,
+            DiskNotBlank => Self::Conflict,
             _ => Self::Failed,
         }
     }

@@ -24,6 +24,7 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use zke_api::condition::{READY, STALLED};
+use zke_report::{Reason, Report, Subtree};
 
 use crate::common_args::{EnsembleName, duration};
 use crate::exit::{Exit, interruptible, sentence};
@@ -146,8 +147,8 @@ fn data_dir(place: &ConnectOptions) -> Result<&Path> {
     })
 }
 
-/// Runs a command of the installed `zkd`, because only `zkd` can read its files. Returns the report and the message.
-fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> Result<(Value, String)> {
+/// Runs a command of the installed `zkd`, because only `zkd` can read its files. Returns its report.
+fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> Result<Report> {
     let beside = env::current_exe().ok().map(|own| own.with_file_name("zkd")).filter(|path| path.exists());
     let mut program = Command::new(beside.unwrap_or_else(|| "zkd".into()));
     let _bar = output::progress(command, None);
@@ -155,19 +156,18 @@ fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> R
     let ended = ended.context("cannot start zkd: it must be beside zke, or in PATH")?;
     let printed = String::from_utf8_lossy(&ended.stdout);
     let (paths, report): (Vec<_>, Vec<_>) = printed.lines().partition(is_listed_path);
-    let mut report: Value = serde_json::from_str(&report.concat()).unwrap_or_default();
-    if !paths.is_empty() {
-        report["subtree"]["paths"] = paths.into();
+    let log = String::from_utf8_lossy(&ended.stderr);
+    let mut report = Report::parse(&report.concat())
+        .unwrap_or_else(|| Report::new(Reason::Unknown, log.trim().to_owned()));
+    if let Some(subtree) = &mut report.subtree {
+        if !paths.is_empty() {
+            subtree.paths = paths.into_iter().map(str::to_owned).collect();
+        }
+        subtree.differing_paths = differing_paths(&log);
     }
-    let differing = differing_paths(&String::from_utf8_lossy(&ended.stderr));
-    if !differing.is_empty() {
-        report["subtree"]["differingPaths"] = differing.into();
-    }
-    let message =
-        report["message"].as_str().unwrap_or(String::from_utf8_lossy(&ended.stderr).trim()).to_owned();
     match ended.status.success() {
-        true => Ok((report, message)),
-        false => Err(Exit::of_reason(report["reason"].as_str().unwrap_or_default()).because(message)),
+        true => Ok(report),
+        false => Err(Exit::of_reason(Reason::parse(&report.reason)).because(report.message)),
     }
 }
 
@@ -178,5 +178,5 @@ fn is_listed_path(line: &&str) -> bool {
 
 /// Returns the skipped nodes that the log of a restore names. Its report has only the first of them.
 fn differing_paths(log: &str) -> Vec<String> {
-    log.lines().filter_map(|line| line.strip_prefix("differs: ")).map(str::to_owned).collect()
+    log.lines().filter_map(|line| line.strip_prefix(Subtree::DIFFERS)).map(str::to_owned).collect()
 }

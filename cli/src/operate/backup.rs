@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -57,21 +57,21 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             return Err(Exit::Usage.because("name the directory or the URL for the archive with --to"));
         };
         let environment = asked.bucket.environment(target.place, &location).await?;
-        let (mut report, message) = zkd("backup", |zkd| {
+        let report = zkd("backup", |zkd| {
             zkd.args(["--to", to, "--name", &name("backup"), "--socket"]).arg(socket).envs(environment)
         })?;
-        let below = report["artifact"]["path"].as_str().unwrap_or_default().to_owned();
-        let file = Path::new(to).join(&below).display().to_string();
-        report["file"] = file.as_str().into();
+        let artifact = report.artifact.as_ref().context("zkd has reported no archive")?;
+        let (file, mut result) = (Path::new(to).join(&artifact.path).display().to_string(), json!(report));
+        result["file"] = file.as_str().into();
         if !is_encrypted(&file) {
-            let folder = location.join(report["artifact"]["ensembleID"].as_str().unwrap_or_default());
+            let folder = location.join(&artifact.ensemble_id);
             warn_of_encrypted(
                 target.place,
                 Destination { address: Address::Direct(folder), bucket: asked.bucket.clone() },
             )
             .await;
         }
-        return done(format, report, &message.replacen(&below, &file, 1));
+        return done(format, result, &report.message.replacen(&artifact.path, &file, 1));
     };
     let destination = match &location {
         Some(location) => asked.bucket.destination(location)?,

@@ -57,8 +57,8 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
             Err(_) if member.has_socket() => {
                 match zkd("recover", |zkd| zkd.args(target.place.for_zkd(member.name.as_ref())).args(log_dir))
                 {
-                    Ok((_, message)) => {
-                        message.split(". Nothing was changed").next().unwrap_or_default().to_owned()
+                    Ok(report) => {
+                        report.message.split(". Nothing was changed").next().unwrap_or_default().to_owned()
                     }
                     Err(error) => format!("{}: {error}", member.name),
                 }

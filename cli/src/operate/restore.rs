@@ -207,6 +207,7 @@ impl Restore {
             zkd.args(epoch.map(|epoch| format!("--epoch-above={epoch}")));
             arguments(zkd.arg(archive)).envs(environment)
         })
+        .map(|report| (serde_json::json!(report), report.message))
     }
 }
 

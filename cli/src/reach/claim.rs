@@ -12,6 +12,7 @@ use kube::api::DynamicObject;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use zke_api::{NAME_LABEL, ZkBackup, ZkEnsemble};
+use zke_report::{Reason, Report};
 
 use self::pod::{Models, Task};
 use super::ConnectOptions;
@@ -154,8 +155,8 @@ async fn follow(cluster: &Cluster, name: &str, pod: &DynamicObject) -> Result<St
 
 /// Explains the termination message of the pod.
 fn failure(message: &str) -> anyhow::Error {
-    let report: Value = message.parse().unwrap_or_default();
-    let message = report["message"].as_str().unwrap_or(message).trim();
+    let report = Report::parse(message).unwrap_or_else(|| Report::new(Reason::Unknown, message.to_owned()));
+    let message = report.message.trim();
     let advice = if message.contains("Permission denied") {
         "; name the user that wrote the files with --reader-user"
     } else if message.contains("Usage:") {
@@ -163,5 +164,5 @@ fn failure(message: &str) -> anyhow::Error {
     } else {
         ""
     };
-    Exit::of_reason(report["reason"].as_str().unwrap_or_default()).because(format!("{message}{advice}"))
+    Exit::of_reason(Reason::parse(&report.reason)).because(format!("{message}{advice}"))
 }

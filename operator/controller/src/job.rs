@@ -7,6 +7,7 @@ pub mod archive;
 pub mod check;
 pub mod claims;
 pub mod destination;
+pub mod finding;
 pub mod memory;
 pub mod objects;
 pub mod obstacle;

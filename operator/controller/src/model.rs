@@ -1,5 +1,6 @@
 //! An ensemble as all reconcilers see it: its resolved spec, and the names, metadata and owners of its objects.
 
+pub mod capability;
 pub mod ensemble;
 pub mod image;
 pub mod metadata;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
+pub use zke_report::Reason as ErrorKind;
 use zke_storage::{ArchiveError, StorageError};
 
 /// A failure whose message includes its cause.
@@ -11,33 +12,6 @@ use zke_storage::{ArchiveError, StorageError};
 pub struct Error {
     pub kind: ErrorKind,
     pub message: String,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ErrorKind {
-    InvalidRequest,
-    NotFound,
-    /// The keys of the store are missing or wrong, or lack a permission.
-    AccessDenied,
-    BucketNotFound,
-    /// The store does not answer, reports a fault of its own, or has an untrusted certificate.
-    StoreUnreachable,
-    /// The age key is missing, malformed or not that of the archive.
-    WrongKey,
-    Corrupt,
-    /// The archive is intact, but not the expected one.
-    ChecksumMismatch,
-    NewerFormat,
-    /// A listing does not show which backup is the latest.
-    LatestUnclear,
-    /// The archived log does not lead to the requested moment.
-    NotCovered,
-    /// A replayed tree differs from the one that the ensemble had.
-    DigestMismatch,
-    /// Another process writes the same backup.
-    InUse,
-    NoSpace,
-    IoFailed,
 }
 
 impl Error {

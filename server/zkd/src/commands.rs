@@ -124,8 +124,8 @@ pub fn run(command: Command) -> ExitCode {
         }
     };
     let report = outcome.unwrap_or_else(|failure| Report::from(*failure));
-    let written = report.print_and_write(report_to.report.as_deref());
-    if written && report.reason == Reason::Succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let written = report::print_and_write(&report, report_to.report.as_deref());
+    if written && report.has_succeeded() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn run_inspect(inspect: &inspect::Inspect) -> ExitCode {

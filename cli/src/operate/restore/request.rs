@@ -102,7 +102,7 @@ pub fn progress(object: &Value) -> Progress {
     match object["status"]["phase"].as_str().unwrap_or_default() {
         "Succeeded" => Progress::Succeeded,
         "Rejected" => Progress::Stopped(Exit::Conflict, cause),
-        "Failed" => Progress::Stopped(Exit::of_reason(reason), cause),
+        "Failed" => Progress::Stopped(Exit::of_reason(zke_report::Reason::parse(reason)), cause),
         "Pending" if NEEDS_USER.contains(&reason) => {
             let advice = if reason == "ConsentMissing" {
                 "with --accept-data-loss"

@@ -14,6 +14,7 @@ use zke_plan::backup::{
 use crate::backup::job::resources_of;
 use crate::backup::request::Request;
 use crate::error::Error;
+use crate::job::finding::Finding;
 use crate::job::objects::{ensemble, job, pods};
 use crate::job::outcome::{self, JobFailure};
 use crate::job::{destination, obstacle};
@@ -83,12 +84,15 @@ impl Observation {
 
     pub fn job_state(&self, request: &Request) -> JobState {
         match (self.own_job(request), &self.job) {
-            (Some(_), _) if outcome::lasting_failure(&self.pods).is_some() => JobState::Failed,
-            // Clients wait for a safety backup.
-            (Some(_), _) if request.is_safety && outcome::has_reported_success(&self.pods) => {
-                JobState::Succeeded
+            (Some(job), _) => {
+                // Clients wait for a safety backup.
+                let find = if request.is_safety { Finding::at_once } else { Finding::of };
+                match find(job, &self.pods) {
+                    Finding::Pending(_) => JobState::Active,
+                    Finding::Passed(_) => JobState::Succeeded,
+                    Finding::Failed(_) | Finding::Interrupted(_) => JobState::Failed,
+                }
             }
-            (Some(job), _) => outcome::state(job),
             (None, Some(_)) => JobState::Foreign,
             (None, None) => JobState::Absent,
         }

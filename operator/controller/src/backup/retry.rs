@@ -12,14 +12,10 @@ use crate::backup::observe::Observation;
 use crate::backup::request::{FAILED_MEMBERS_ANNOTATION, Request};
 use crate::job::outcome::{self, JobFailure};
 
-/// The reasons whose cause may be the member.
-const OF_MEMBER: [&str; 3] = ["MemberSilent", "MemberRefused", "Corrupt"];
-
 /// Returns the merge patch that notes the member of the Job, and its failure, if another member can take over.
 pub fn note(request: &Request, observation: &Observation) -> Option<(Value, JobFailure)> {
     let job = observation.own_job(request).filter(|job| outcome::state(job) == JobState::Active)?;
-    let failure =
-        outcome::last_failure(&observation.pods).filter(|it| OF_MEMBER.contains(&it.reason.as_str()))?;
+    let failure = outcome::last_failure(&observation.pods).filter(|it| it.kind().may_be_of_member())?;
     let mut failed = request.failed_members.clone();
     failed.push(job.annotations().get(MEMBER_ANNOTATION)?.clone());
     let sources = observation.sources(request);

@@ -66,7 +66,9 @@ pub fn next(
         Verdict::Succeeded => {
             let ensemble_id = report.status.ensemble_id.clone().unwrap_or_default();
             match outcome::artifact(&observation.pods, &request.archive_path(&ensemble_id), &ensemble_id) {
-                Ok(artifact) => report.succeeded(artifact, outcome::field(&observation.pods, "warning")),
+                Ok(artifact) => {
+                    report.succeeded(artifact, outcome::report(&observation.pods).and_then(|it| it.warning))
+                }
                 Err(failure) => report.failed(&failure),
             }
         }

@@ -29,10 +29,10 @@ use crate::ensemble::claims::capacity;
 use crate::ensemble::restore::latest::LatestBackup;
 pub use crate::ensemble::restore::source::Source;
 use crate::error::Error;
-use crate::job::check::{self, Finding};
+use crate::job::check;
 use crate::job::destination::keys_revision;
+use crate::job::finding::Finding;
 use crate::job::objects::{self, with_writer};
-use crate::job::obstacle;
 use crate::job::outcome::{self, JobFailure};
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
@@ -124,47 +124,63 @@ impl Restoration {
         let Some((source, found)) = seen.find_data(client, ensemble, bootstrap, &jobs).await? else {
             return Ok(seen);
         };
+        if let ArchiveLookup::Data { all, revision } = &found {
+            seen.image = check::image(client, ensemble).await?;
+            let name = |data: &Data| check_job(ensemble, &source, &data.files, &seen.image, revision);
+            seen.checks = all.iter().map(|data| (name(data), data.clone())).collect();
+        }
+        let mut findings = BTreeMap::new();
+        for job in seen.checks.keys().filter_map(|name| jobs.get(name)) {
+            findings.insert(job.name_any(), Finding::read(client, job).await?);
+        }
+        if let Some(job) = restore {
+            seen.restore_message = explain(client, job).await?;
+        }
+        seen.source = Some(source);
+        seen.decide(ensemble, found, &jobs, &findings);
+        seen.unconfirmed = created.and_then(|job| seen.doubt_about(job));
+        Ok(seen)
+    }
+
+    /// Derives the state of the checks, and the data for the first member, from the observation. Pure.
+    fn decide(
+        &mut self,
+        ensemble: &Ensemble,
+        found: ArchiveLookup,
+        jobs: &BTreeMap<String, Job>,
+        findings: &BTreeMap<String, Finding>,
+    ) {
         match found {
-            ArchiveLookup::Data { all, revision } => {
-                seen.image = check::image(client, ensemble).await?;
-                let named = all
-                    .into_iter()
-                    .map(|data| (check_job(ensemble, &source, &data.files, &seen.image, &revision), data));
-                seen.checks = named.collect();
-                seen.outdated = earlier_checks(&jobs, &ensemble.names.check_archive_job(""), &seen.checks);
-                seen.read_checks(client, &jobs).await?;
+            ArchiveLookup::Data { .. } => {
+                self.outdated = earlier_checks(jobs, &ensemble.names.check_archive_job(""), &self.checks);
+                self.combine_checks(jobs, findings);
                 if ensemble.latest().is_some() {
-                    seen.repeat_failed_check(ensemble, &jobs);
+                    self.repeat_failed_check(ensemble, jobs);
+                }
+                if self.check == JobState::Succeeded {
+                    self.choose(jobs, findings);
                 }
             }
             ArchiveLookup::Changing(message) => {
                 let is_check = |job: &Job| job.name_any().starts_with(&ensemble.names.check_archive_job(""));
-                seen.outdated = jobs.values().filter(|job| is_check(job)).cloned().collect();
+                self.outdated = jobs.values().filter(|job| is_check(job)).cloned().collect();
                 // Running servers are expected only before the import.
-                let blocked = if restore.is_some() { JobState::Failed } else { JobState::Running };
-                seen.check = if seen.outdated.is_empty() { blocked } else { JobState::Absent };
-                seen.check_message = Some(message);
+                let blocked =
+                    if self.restore == JobState::Absent { JobState::Running } else { JobState::Failed };
+                self.check = if self.outdated.is_empty() { blocked } else { JobState::Absent };
+                self.check_message = Some(message);
             }
             ArchiveLookup::Replay(job) => {
-                seen.outdated = earlier_checks(&jobs, &ensemble.names.replay_job(""), &seen.checks);
-                (seen.check, seen.next_replay) = (JobState::Absent, Some(job));
+                self.outdated = earlier_checks(jobs, &ensemble.names.replay_job(""), &self.checks);
+                (self.check, self.next_replay) = (JobState::Absent, Some(job));
             }
             ArchiveLookup::NotYet(message) => {
-                (seen.check, seen.check_message) = (JobState::Running, Some(message));
+                (self.check, self.check_message) = (JobState::Running, Some(message));
             }
             ArchiveLookup::Never(message) => {
-                (seen.check, seen.check_message) = (JobState::Failed, Some(message));
+                (self.check, self.check_message) = (JobState::Failed, Some(message));
             }
         }
-        seen.source = Some(source);
-        if let Some(job) = restore {
-            seen.restore_message = explain(client, job).await?;
-        }
-        if seen.check == JobState::Succeeded {
-            seen.choose(client, &jobs).await?;
-        }
-        seen.unconfirmed = created.and_then(|job| seen.doubt_about(job));
-        Ok(seen)
     }
 
     /// Finds the data that the spec names. `None` if it names the latest backup, and none is chosen.
@@ -214,17 +230,17 @@ impl Restoration {
     }
 
     /// Sets the combined state of the checks, and the message of the first one in that state.
-    async fn read_checks(&mut self, client: &Client, jobs: &BTreeMap<String, Job>) -> Result<(), Error> {
+    fn combine_checks(&mut self, jobs: &BTreeMap<String, Job>, findings: &BTreeMap<String, Finding>) {
         let mut found = Vec::new();
         for (name, data) in &self.checks {
-            let Some(job) = jobs.get(name) else {
+            let Some((job, finding)) = jobs.get(name).zip(findings.get(name)) else {
                 found.push((JobState::Absent, None));
                 continue;
             };
-            let (state, problem) = match check::read(client, job).await? {
-                Finding::Pending(problem) => (state(Some(job)), problem),
+            let (state, problem) = match finding {
+                Finding::Pending(problem) => (state(Some(job)), problem.clone()),
                 Finding::Passed(_) => (JobState::Succeeded, None),
-                Finding::Failed(failure) => (JobState::Failed, Some(with_advice(&failure))),
+                Finding::Failed(failure) => (JobState::Failed, Some(with_advice(failure))),
                 Finding::Interrupted(_) => {
                     self.outdated.push(job.clone());
                     (JobState::Absent, None)
@@ -235,7 +251,6 @@ impl Restoration {
         self.check = combined_state(found.iter().map(|(state, _)| *state));
         self.check_message =
             found.into_iter().filter(|(state, _)| *state == self.check).find_map(|(_, message)| message);
-        Ok(())
     }
 
     /// Returns why the data of an import Job may be outdated, and how to accept it. `None` for an archive.
@@ -255,30 +270,29 @@ impl Restoration {
 
     /// Chooses the data after everything was checked. Of several ZooKeeper servers, the most advanced one has every
     /// write that was confirmed to a client.
-    async fn choose(&mut self, client: &Client, jobs: &BTreeMap<String, Job>) -> Result<(), Error> {
+    fn choose(&mut self, jobs: &BTreeMap<String, Job>, findings: &BTreeMap<String, Finding>) {
         let mut servers = Vec::new();
         for (name, data) in &self.checks {
             let Files::ZooKeeper(_) = data.files else {
                 self.data = Some(data.clone());
-                return Ok(());
+                return;
             };
-            let pods = match jobs.get(name) {
-                Some(job) => objects::pods(client, job).await?,
-                None => Vec::new(),
+            let position = match findings.get(name) {
+                Some(Finding::Passed(Some(report))) => outcome::position(report),
+                _ => None,
             };
-            let Some(position) = outcome::position(&pods) else {
+            let Some(position) = position else {
                 // The report was lost with its pod, for example because the node was removed. The claim is therefore
                 // checked again.
                 self.outdated = jobs.get(name).into_iter().cloned().collect();
                 self.check = JobState::Absent;
-                return Ok(());
+                return;
             };
             servers.push((position, data));
         }
         self.data = import::newest(&servers);
         let newest = servers.iter().map(|(position, _)| position).max();
         self.position = newest.map(|newest| format!("epoch {} and zxid {:#x}", newest.epoch, newest.zxid));
-        Ok(())
     }
 
     /// Creates the Jobs that find or check the data. Outdated results are deleted first.
@@ -358,13 +372,10 @@ fn combined_state(states: impl Iterator<Item = JobState>) -> JobState {
 
 /// Returns why a Job has failed, or why it is blocked. `None` if there is no problem.
 async fn explain(client: &Client, job: &Job) -> Result<Option<String>, Error> {
-    if outcome::state(job) == OfJob::Succeeded {
-        return Ok(None);
-    }
-    let pods = objects::pods(client, job).await?;
-    let problem = match outcome::state(job) {
-        OfJob::Failed => Some(with_advice(&outcome::failure_of(job, &pods))),
-        _ => obstacle::explain(client, job, &pods).await,
+    let problem = match Finding::read(client, job).await? {
+        Finding::Passed(_) => None,
+        Finding::Failed(failure) | Finding::Interrupted(failure) => Some(with_advice(&failure)),
+        Finding::Pending(problem) => problem,
     };
     Ok(problem.map(|problem| format!("{}: {problem}", job.name_any())))
 }

@@ -6,6 +6,7 @@ use kube::api::ObjectMeta;
 use zke_api::Quantity;
 
 use crate::job::{self, CONTAINER, outcome};
+use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::pod::pod_template;
 
@@ -25,7 +26,8 @@ pub fn resources(ensemble: &Ensemble, tree_bytes: Option<u64>) -> ResourceRequir
     let member_bytes = member_limit(ensemble).unwrap_or(u64::MAX);
     let needed = tree_bytes.map(|tree| tree.saturating_add(tree / MARGIN_SHARE + FIXED_BYTES));
     // For an older server, only the limit of its container shows that the tree does not fit a member.
-    let Some(needed) = needed.filter(|needed| *needed <= member_bytes || ensemble.has_commands_of_0_3())
+    let Some(needed) =
+        needed.filter(|needed| *needed <= member_bytes || Capability::TreeMemory.is_in(&ensemble.version))
     else {
         return pod_template::resources(&ensemble.spec.resources);
     };
@@ -45,8 +47,7 @@ pub fn resources(ensemble: &Ensemble, tree_bytes: Option<u64>) -> ResourceRequir
 /// Returns a copy of a Job with about twice its memory, if it has run out of memory and a member has more. Between two
 /// backups, the tree can have any size, and a quota may have no room for a Job of the size of a member.
 pub fn enlarged(ensemble: &Ensemble, job: &Job, pods: &[Pod]) -> Option<Job> {
-    outcome::last_failure(pods)
-        .filter(|failure| ["OOMKilled", "MemoryTooSmall"].contains(&&*failure.reason))?;
+    outcome::last_failure(pods).filter(|failure| failure.kind().lacks_memory())?;
     let mut spec = job.spec.clone()?;
     let container = spec.template.spec.as_mut()?.containers.iter_mut().find(|it| it.name == CONTAINER)?;
     let limit = |all: &ResourceRequirements| Quantity(all.limits.as_ref()?.get("memory")?.0.clone()).as_u64();

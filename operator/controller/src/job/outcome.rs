@@ -4,55 +4,11 @@ use k8s_openapi::api::batch::v1::{Job, JobCondition};
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use zke_api::Artifact;
 use zke_plan::backup::JobState;
+use zke_report::{Reason, Report, ZooKeeper};
 
 use crate::job::CONTAINER;
-
-/// The reason of a Job whose server lacks a feature.
-pub const IMAGE_TOO_OLD: &str = "ImageTooOld";
-pub const BUCKET_NOT_FOUND: &str = "BucketNotFound";
-/// The reasons with which every further attempt would fail too.
-const LASTING: [&str; 9] = [
-    "NotCovered",
-    "DigestMismatch",
-    "AccessDenied",
-    BUCKET_NOT_FOUND,
-    "WrongKey",
-    "NewerFormat",
-    "LatestUnclear",
-    "MemoryTooSmall",
-    IMAGE_TOO_OLD,
-];
-
-/// The report of `zkd verify`. Older servers report only the artifact.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Verified {
-    pub artifact: Option<Artifact>,
-    /// The smallest volume on which a member accepts the restore.
-    pub volume_bytes_min: Option<u64>,
-    /// The memory of the tree.
-    pub memory_bytes: Option<u64>,
-    pub loaded: Option<Loaded>,
-    pub replay: Option<ReplayEnd>,
-}
-
-/// The moment up to which a Job has replayed the archived log.
-#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ReplayEnd {
-    pub time_ms: i64,
-}
-
-/// The result of loading the tree of an archive.
-#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
-pub struct Loaded {
-    pub nodes: u64,
-    pub seconds: f64,
-}
 
 /// The reason why there is no archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,25 +18,14 @@ pub struct JobFailure {
     pub message: String,
 }
 
-/// The termination message of `zkd`.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Report {
-    result: ReportResult,
-    #[serde(default)]
-    reason: String,
-    #[serde(default)]
-    message: String,
-    artifact: Option<Artifact>,
-    zookeeper: Option<ZooKeeper>,
-}
+impl JobFailure {
+    pub fn of(reason: Reason, message: impl Into<String>) -> Self {
+        job_failure(&reason.to_string(), message)
+    }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ZooKeeper {
-    epoch: i64,
-    zxid: String,
-    accepted_epoch: i64,
+    pub fn kind(&self) -> Reason {
+        Reason::parse(&self.reason)
+    }
 }
 
 /// The progress of an Apache ZooKeeper server. The server with the greatest position has the newest data.
@@ -90,12 +35,6 @@ pub struct Position {
     pub zxid: u64,
     /// The highest epoch that the server had accepted.
     pub accepted_epoch: i64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-enum ReportResult {
-    Succeeded,
-    Failed,
 }
 
 /// The state of a Job.
@@ -122,9 +61,7 @@ pub fn end_time(job: &Job) -> Option<Time> {
 
 /// Returns the archive of a successful Job. Its report must describe a file at `path` of the ensemble `ensemble_id`.
 pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact, JobFailure> {
-    let reports = newest_first(pods).into_iter().filter_map(|pod| read(terminated(pod)?));
-    let report = reports.into_iter().find(|report| report.result == ReportResult::Succeeded);
-    let Some(artifact) = report.and_then(|report| report.artifact) else {
+    let Some(artifact) = report(pods).and_then(|report| report.artifact) else {
         return Err(job_failure(
             "ReportMissing",
             "the Job has succeeded, but the pod that held its report is gone; make another backup",
@@ -135,7 +72,7 @@ pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact,
     if artifact.ensemble_id != ensemble_id {
         let message =
             format!("the snapshot is of ensemble {}, not of ensemble {ensemble_id}", artifact.ensemble_id);
-        return Err(job_failure("WrongEnsemble", message));
+        return Err(JobFailure::of(Reason::WrongEnsemble, message));
     }
     if artifact.path != path || !is_sha256 {
         let message = format!(
@@ -144,48 +81,42 @@ pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact,
         );
         return Err(job_failure("ReportUnreadable", message));
     }
-    Ok(artifact)
+    Ok(Artifact {
+        path: artifact.path,
+        size_bytes: artifact.size_bytes,
+        sha256: artifact.sha256,
+        format_version: artifact.format_version.into(),
+        index: artifact.index,
+        term: artifact.term,
+        zxid: artifact.zxid,
+        ensemble_id: artifact.ensemble_id,
+        member_id: artifact.member_id,
+        server_version: artifact.server_version,
+        znodes: artifact.znodes,
+        memory_bytes: artifact.memory_bytes,
+    })
 }
 
-/// Returns the position of the ZooKeeper server that a successful Job has read. `None` if the report was deleted with
-/// its pod.
-pub fn position(pods: &[Pod]) -> Option<Position> {
-    let reports = newest_first(pods).into_iter().filter_map(|pod| read(terminated(pod)?));
-    let ZooKeeper { epoch, zxid, accepted_epoch } =
-        reports.into_iter().find_map(|report| report.zookeeper)?;
+/// Returns the position of the ZooKeeper server that a Job has read.
+pub fn position(report: &Report) -> Option<Position> {
+    let ZooKeeper { epoch, zxid, accepted_epoch } = report.zookeeper.clone()?;
     let zxid = u64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok()?;
     Some(Position { epoch, zxid, accepted_epoch })
 }
 
-/// Returns the report of a successful `zkd verify`. `None` if it was deleted with its pod.
-pub fn verified(pods: &[Pod]) -> Option<Verified> {
-    serde_json::from_value(successful_report(pods)?).ok()
-}
-
-/// Returns one field of the report of a successful Job.
-pub fn field<T: DeserializeOwned>(pods: &[Pod], name: &str) -> Option<T> {
-    T::deserialize(successful_report(pods)?.get(name)?).ok()
-}
-
-/// Whether an attempt has ended with a report of success. The status of its Job follows about two seconds later.
-pub fn has_reported_success(pods: &[Pod]) -> bool {
-    successful_report(pods).is_some()
-}
-
-fn successful_report(pods: &[Pod]) -> Option<serde_json::Value> {
-    let messages = newest_first(pods).into_iter().filter_map(|pod| terminated(pod)?.message.as_deref());
-    let mut reports = messages.filter_map(|message| message.parse::<serde_json::Value>().ok());
-    reports.find(|report| report["result"] == "Succeeded")
+/// Returns the report of a successful attempt. The status of its Job follows about two seconds later.
+pub fn report(pods: &[Pod]) -> Option<Report> {
+    newest_first(pods).into_iter().filter_map(|pod| read(terminated(pod)?)).find(Report::has_succeeded)
 }
 
 /// Returns the failure of the last attempt that has ended, unless an attempt has succeeded.
 pub fn last_failure(pods: &[Pod]) -> Option<JobFailure> {
-    newest_first(pods).into_iter().find_map(reported_failure).filter(|_| successful_report(pods).is_none())
+    newest_first(pods).into_iter().find_map(reported_failure).filter(|_| report(pods).is_none())
 }
 
 /// Returns the failure of the last attempt, if further attempts are useless.
 pub fn lasting_failure(pods: &[Pod]) -> Option<JobFailure> {
-    last_failure(pods).filter(|failure| LASTING.contains(&failure.reason.as_str()))
+    last_failure(pods).filter(|failure| failure.kind().is_lasting())
 }
 
 /// Returns why a Job has failed: from its own report, or else from the termination state of its last pod.
@@ -231,8 +162,7 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     let status = pod.status.as_ref()?;
     let terminated = terminated(pod);
     if let Some(report) = terminated.and_then(read) {
-        return (report.result == ReportResult::Failed)
-            .then(|| job_failure(valid_reason(&report.reason), report.message));
+        return (!report.has_succeeded()).then(|| job_failure(valid_reason(&report.reason), report.message));
     }
     if terminated.is_none() && status.phase.as_deref() != Some("Failed") {
         return None;
@@ -250,12 +180,12 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
         let message = format!(
             "the server's image has no flag {flag}: buckets, encryption and subtrees need a newer version of the ensemble"
         );
-        return Some(job_failure(IMAGE_TOO_OLD, message));
+        return Some(JobFailure::of(Reason::ImageTooOld, message));
     }
     if let Some(command) = refused_word(terminated, "unrecognized subcommand") {
         let message =
             format!("the server's image has no command zkd {command}: use a newer version of the ensemble");
-        return Some(job_failure(IMAGE_TOO_OLD, message));
+        return Some(JobFailure::of(Reason::ImageTooOld, message));
     }
     let code = terminated.exit_code;
     let reason = match terminated.reason.as_deref() {
@@ -278,7 +208,7 @@ fn refused_word<'a>(terminated: &'a ContainerStateTerminated, error: &str) -> Op
 }
 
 fn read(terminated: &ContainerStateTerminated) -> Option<Report> {
-    serde_json::from_str(terminated.message.as_deref()?.trim()).ok()
+    Report::parse(terminated.message.as_deref()?)
 }
 
 fn terminated(pod: &Pod) -> Option<&ContainerStateTerminated> {

@@ -6,16 +6,17 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use serde_json::{Value, json};
-use zke_api::{Artifact, Destination, Replayed, StoredArchive};
+use serde_json::json;
+use zke_api::{Destination, Replayed, StoredArchive};
 use zke_plan::backup::JobState;
+use zke_report::{Artifact, Report};
 
 use crate::error::Error;
-use crate::job::check::{self, Finding};
+use crate::job::finding::Finding;
 use crate::job::outcome::{self, JobFailure, job_failure};
 use crate::job::{self, Mount, REPORT_PATH, archive, memory, objects};
 use crate::kubernetes::pages;
@@ -96,19 +97,19 @@ impl History {
 
 pub async fn read(client: &Client, ensemble: &Ensemble, job: &Job) -> Result<Progress, Error> {
     let pods = objects::pods(client, job).await?;
-    if let Some(replayed) = reported(job, &pods) {
-        return Ok(Progress::Done(Box::new(replayed)));
-    }
     if let Some(larger) = memory::enlarged(ensemble, job, &pods) {
         return Ok(Progress::Outgrown(Box::new(larger)));
     }
-    Ok(match check::finding(client, job, &pods).await {
+    Ok(match Finding::at_once(job, &pods).explained(client, job, &pods).await {
         Finding::Pending(problem) => Progress::Running(problem),
         Finding::Passed(None) | Finding::Interrupted(_) => Progress::Lost,
-        Finding::Passed(Some(_)) => Progress::Failed(job_failure(
-            "ReportUnreadable",
-            "the Job has not reported an archive at its destination",
-        )),
+        Finding::Passed(Some(report)) => match reported(job, *report) {
+            Some(replayed) => Progress::Done(Box::new(replayed)),
+            None => Progress::Failed(job_failure(
+                "ReportUnreadable",
+                "the Job has not reported an archive at its destination",
+            )),
+        },
         Finding::Failed(failure) => Progress::Failed(failure),
     })
 }
@@ -121,15 +122,15 @@ pub async fn is_any_running(client: &Client, namespace: &str) -> Result<bool, Er
     Ok(!found.map_err(Error::kubernetes("listing the Jobs that replay"))?.is_empty())
 }
 
-fn reported(job: &Job, pods: &[Pod]) -> Option<Replayed> {
+fn reported(job: &Job, report: Report) -> Option<Replayed> {
     let destination: Destination =
         serde_json::from_str(job.annotations().get(DESTINATION_ANNOTATION)?).ok()?;
-    let Artifact { sha256, zxid, ensemble_id, memory_bytes, .. } = outcome::field(pods, "artifact")?;
-    let replay: Value = outcome::field(pods, "replay")?;
-    let path = replay["url"].as_str()?.strip_prefix(&destination.url()?)?.strip_prefix('/')?.to_owned();
+    let Artifact { sha256, zxid, ensemble_id, memory_bytes, .. } = report.artifact?;
+    let replay = report.replay?;
+    let path = replay.url?.strip_prefix(&destination.url()?)?.strip_prefix('/')?.to_owned();
     Some(Replayed {
         archive: StoredArchive { destination, path, sha256: Some(sha256), writer: None, memory_bytes },
-        time: Time(Timestamp::from_second(replay["timeMs"].as_i64()? / 1_000).ok()?),
+        time: Time(Timestamp::from_second(replay.time_ms? / 1_000).ok()?),
         zxid,
         ensemble_id,
     })

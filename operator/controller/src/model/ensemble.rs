@@ -149,11 +149,6 @@ impl Ensemble {
         self.spec.bootstrap.as_ref()?.restore.as_ref()?.named.until.as_deref()
     }
 
-    /// Whether the version has `zkd latest`, and a `zkd verify` that reports and checks the memory of a tree.
-    pub fn has_commands_of_0_3(&self) -> bool {
-        !["0.1.", "0.2."].iter().any(|older| self.version.starts_with(older))
-    }
-
     /// Whether members mount the Secret with users and certificates for clients.
     pub fn has_access(&self) -> bool {
         self.spec.auth.is_some() || self.client_tls().is_some()
@@ -245,12 +240,6 @@ impl Ensemble {
         };
         inherit(Some(self), own)
     }
-}
-
-/// Returns the version of a member that can neither list a destination nor archive its log.
-pub fn version_before_0_3(ensemble: &ZkEnsembleStatus) -> Option<&str> {
-    let mut versions = ensemble.members.iter().filter_map(|member| member.version.as_deref());
-    versions.find(|version| version.starts_with("0.1.") || version.starts_with("0.2."))
 }
 
 /// Lists every member separately, as ZooKeeper's clients expect it: a client chooses one and switches to another when

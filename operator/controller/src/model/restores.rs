@@ -43,12 +43,6 @@ pub fn record_of<'a>(restore: &ZkRestore, ensemble: &'a ZkEnsembleStatus) -> Opt
     ensemble.restores.iter().rfind(|record| record.uid == *uid)
 }
 
-/// Returns the version of a member that cannot be restored in place. Servers support that since 0.2.0.
-pub fn version_without_restore_in_place(ensemble: &ZkEnsembleStatus) -> Option<&str> {
-    let mut versions = ensemble.members.iter().filter_map(|member| member.version.as_deref());
-    versions.find(|version| version.starts_with("0.1."))
-}
-
 pub fn safety_destination<'a>(
     spec: &'a ZkRestoreSpec,
     checked: &'a CheckedArchive,

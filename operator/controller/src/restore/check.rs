@@ -9,14 +9,16 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::RestorePhase::{Failed, Pending};
 use zke_api::{CheckedArchive, NAME_LABEL, Quantity, StoredArchive, ZkRestore, ZkRestoreStatus};
+use zke_report::{Reason, Report};
 
 use crate::error::Error;
-use crate::job::check::{self, Finding};
-use crate::job::objects;
-use crate::job::outcome::{self, IMAGE_TOO_OLD, JobFailure, Verified};
+use crate::job::finding::Finding;
+use crate::job::outcome::{self, JobFailure};
+use crate::job::{check, objects};
 use crate::kubernetes::pages;
+use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
-use crate::model::restores::{object_name, version_without_restore_in_place};
+use crate::model::restores::object_name;
 use crate::restore::verdict::{Stop, Verdict};
 use crate::restore::{jobs, measure, moment};
 
@@ -32,9 +34,9 @@ pub async fn check(
     ensemble: &Ensemble,
     status: &mut ZkRestoreStatus,
 ) -> Result<(CheckedArchive, Job), Stop> {
-    if let Some(version) = version_without_restore_in_place(&ensemble.status) {
+    if let Some(version) = Capability::RestoreInPlace.lacking(&ensemble.status) {
         return Err(refusal(
-            IMAGE_TOO_OLD,
+            &Reason::ImageTooOld.to_string(),
             &format!("members of version {version} cannot be restored in place: raise spec.version"),
         ));
     }
@@ -50,8 +52,7 @@ pub async fn check(
         Some(job) => job,
         None => jobs::create(client, restore, ensemble, &name, pod).await?,
     };
-    let Some(Verified { artifact: Some(artifact), volume_bytes_min, .. }) = report(client, &job).await?
-    else {
+    let Some(Report { artifact: Some(artifact), volume_bytes_min, .. }) = report(client, &job).await? else {
         return Err(again(client, &job).await?.into());
     };
     let estimate = artifact.size_bytes.saturating_mul(VOLUME_PER_ARCHIVE);
@@ -74,11 +75,12 @@ pub async fn again(client: &Client, job: &Job) -> Result<Verdict, Error> {
     Ok(Verdict::new(Pending, "CheckingArchive", "the archive is checked again"))
 }
 
-/// Returns the report of a Job that has succeeded. `None` if it was deleted with its pod.
-async fn report(client: &Client, job: &Job) -> Result<Option<Verified>, Stop> {
-    match check::read(client, job).await? {
+/// Returns the report of a Job that has succeeded. `None` if its pods were deleted.
+async fn report(client: &Client, job: &Job) -> Result<Option<Report>, Stop> {
+    match Finding::read(client, job).await? {
         Finding::Passed(report) => Ok(report.map(|report| *report)),
-        Finding::Failed(failure) | Finding::Interrupted(failure) => Err(failed(&failure)),
+        Finding::Interrupted(_) => Ok(None),
+        Finding::Failed(failure) => Err(failed(&failure)),
         Finding::Pending(problem) => {
             let message = jobs::describe(job, "checks the archive", problem);
             Err(Verdict::new(Pending, "CheckingArchive", message).into())

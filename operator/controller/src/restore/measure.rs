@@ -6,10 +6,12 @@ use kube::api::PropagationPolicy::Background;
 use serde_json::json;
 use zke_api::RestorePhase::Pending;
 use zke_api::{StoredArchive, ZkRestore};
+use zke_report::Reason;
 
-use crate::job::check::{self, Finding};
+use crate::job::finding::Finding;
 use crate::job::outcome::JobFailure;
-use crate::job::{self, objects};
+use crate::job::{self, check, objects};
+use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::model::restores::object_name;
 use crate::restore::jobs;
@@ -22,7 +24,7 @@ pub async fn tree_bytes(
     ensemble: &Ensemble,
     archive: &StoredArchive,
 ) -> Result<Result<Option<u64>, JobFailure>, Stop> {
-    if archive.memory_bytes.is_some() || !ensemble.has_commands_of_0_3() {
+    if archive.memory_bytes.is_some() || !Capability::TreeMemory.is_in(&ensemble.version) {
         return Ok(Ok(archive.memory_bytes));
     }
     let mut pod = job::archive::pod(ensemble, archive, "verify", Vec::new());
@@ -32,9 +34,9 @@ pub async fn tree_bytes(
         Some(job) => job,
         None => jobs::create(client, restore, ensemble, &name, pod).await?,
     };
-    let problem = match check::read(client, &job).await? {
+    let problem = match Finding::read(client, &job).await? {
         Finding::Passed(Some(report)) => return Ok(Ok(report.memory_bytes)),
-        Finding::Failed(failure) if failure.reason == "OOMKilled" => return Ok(Ok(None)),
+        Finding::Failed(failure) if failure.kind() == Reason::OOMKilled => return Ok(Ok(None)),
         Finding::Failed(failure) => return Ok(Err(failure)),
         Finding::Passed(None) | Finding::Interrupted(_) => {
             objects::delete(client, &job, Background).await?;

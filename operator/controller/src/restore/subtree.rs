@@ -7,8 +7,10 @@ use kube::api::PropagationPolicy::Background;
 use zke_api::RestorePhase::{Failed, Pending, Running, Succeeded};
 use zke_api::{Destination, RestoredSubtree, StoredArchive, ZkRestore, ZkRestoreStatus, condition};
 use zke_plan::backup::JobState;
+use zke_report::Subtree;
 
-use crate::job::{self, objects, obstacle, outcome};
+use crate::job::finding::Finding;
+use crate::job::{self, objects, outcome};
 use crate::model::ensemble::Ensemble;
 use crate::model::names::ADMIN_PORT;
 use crate::model::restores::{object_name, token};
@@ -28,11 +30,11 @@ pub async fn advance(
 ) -> Result<Verdict, Stop> {
     let job = find_or_start(client, restore, path, ensemble, status).await?;
     let pods = objects::pods(client, &job).await?;
-    status.subtree = outcome::field(&pods, "subtree");
-    Ok(match (&status.subtree, outcome::state(&job)) {
-        (Some(result), _) => success(result, path),
-        (None, JobState::Failed) => {
-            let failure = outcome::failure_of(&job, &pods);
+    Ok(match Finding::at_once(&job, &pods).explained(client, &job, &pods).await {
+        Finding::Passed(Some(report)) => {
+            success(status.subtree.insert(restored(report.subtree.unwrap_or_default())), path)
+        }
+        Finding::Failed(failure) => {
             // Another replay has another checksum, so it cannot continue under the same token.
             let again = if status.replayed.is_some() {
                 "create a ZkRestore with another name"
@@ -42,7 +44,7 @@ pub async fn advance(
             let advice = format!("Nodes that were already restored stay. To continue, {again}");
             Verdict::new(Failed, &failure.reason, format!("{}. {advice}", failure.message))
         }
-        (None, JobState::Succeeded) => {
+        Finding::Passed(None) | Finding::Interrupted(_) => {
             objects::delete(client, &job, Background).await?;
             Verdict::new(
                 Running,
@@ -50,8 +52,7 @@ pub async fn advance(
                 "the Job is repeated, because its report was deleted with its pod",
             )
         }
-        (None, _) => {
-            let problem = obstacle::explain(client, &job, &pods).await;
+        Finding::Pending(problem) => {
             Verdict::new(Running, "Restoring", jobs::describe(&job, "runs", problem))
         }
     })
@@ -147,6 +148,21 @@ fn pod(
         job::archive::pod(ensemble, archive, "restore", arguments),
         names.restore_tls_secret(),
     )
+}
+
+fn restored(reported: Subtree) -> RestoredSubtree {
+    let Subtree { created, overwritten, skipped, already_done, dry_run, paths, differing, differing_paths } =
+        reported;
+    RestoredSubtree {
+        created,
+        overwritten,
+        skipped,
+        already_done,
+        dry_run,
+        paths,
+        differing,
+        differing_paths,
+    }
 }
 
 fn success(result: &RestoredSubtree, path: &str) -> Verdict {

@@ -15,14 +15,16 @@ use kube::{Client, ResourceExt};
 use zke_admin::v1::LogArchive;
 use zke_api::condition::{self, LOG_ARCHIVED};
 use zke_api::{Chain, LogStatus, ZkBackupSchedule, ZkEnsembleStatus};
+use zke_report::Reason;
 
 use crate::admin::Member;
 use crate::certificates::secrets;
 use crate::error::Error;
 use crate::job::destination::keys_revision;
-use crate::job::outcome::{IMAGE_TOO_OLD, JobFailure, job_failure, valid_reason};
+use crate::job::outcome::{JobFailure, job_failure, valid_reason};
 use crate::job::{objects, schedules};
-use crate::model::ensemble::{Ensemble, version_before_0_3};
+use crate::model::capability::Capability;
+use crate::model::ensemble::Ensemble;
 use crate::text::shortened;
 
 pub use report::{archived_until, pause};
@@ -156,11 +158,11 @@ async fn refusal(
         );
         return Ok(Some(job_failure("LogArchivedElsewhere", message)));
     }
-    Ok(version_before_0_3(&ensemble.status).map(|version| {
+    Ok(Capability::LogArchive.lacking(&ensemble.status).map(|version| {
         let message = format!(
             "servers of {version} cannot archive their log, so only backups are made: upgrade the ensemble"
         );
-        job_failure(IMAGE_TOO_OLD, message)
+        JobFailure::of(Reason::ImageTooOld, message)
     }))
 }
 

@@ -14,9 +14,10 @@ use zke_api::{
 use zke_plan::removal::REMOVAL_LIMIT_S;
 use zke_plan::retention::{Outcome, ScheduledBackup};
 use zke_plan::schedule::slot_of;
+use zke_report::Reason;
 
 use crate::error::Error;
-use crate::job::outcome::{BUCKET_NOT_FOUND, JobFailure, job_failure};
+use crate::job::outcome::{JobFailure, job_failure};
 use crate::job::{destination, restores};
 use crate::kubernetes::{finalizers, pages};
 use crate::schedule::log;
@@ -107,10 +108,14 @@ impl Observation {
     /// Returns the failure of the last backup, if it did not find the bucket of the template. Only Jobs reach buckets.
     pub fn missing_bucket(&self, schedule: &ZkBackupSchedule) -> Option<JobFailure> {
         let (backup, _) = self.newest_ended().filter(|(backup, _)| follows_template(backup, schedule))?;
-        let failure =
-            backup.status.as_ref()?.conditions.iter().find(|known| known.reason == BUCKET_NOT_FOUND)?;
+        let failure = backup
+            .status
+            .as_ref()?
+            .conditions
+            .iter()
+            .find(|known| Reason::parse(&known.reason) == Reason::BucketNotFound)?;
         let message = format!("{}: {}. The next backup checks it again", backup.name_any(), failure.message);
-        Some(job_failure(BUCKET_NOT_FOUND, message))
+        Some(JobFailure::of(Reason::BucketNotFound, message))
     }
 
     /// Returns the backup of the newest slot, if it has not ended. A slot starts only after the previous backup has

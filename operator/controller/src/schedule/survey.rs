@@ -13,15 +13,16 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::PropagationPolicy;
 use kube::{Client, Resource, ResourceExt};
-use serde_json::Value;
-use zke_api::{Destination, Period, SCHEDULE_LABEL, Survey, ZkBackupSchedule, condition};
-use zke_plan::backup::JobState;
+use zke_api::{Destination, FoundBackups, Period, SCHEDULE_LABEL, Survey, ZkBackupSchedule, condition};
+use zke_report::Reason;
 
 use crate::error::{Error, Kind};
-use crate::job::outcome::{self, IMAGE_TOO_OLD, JobFailure, job_failure};
+use crate::job::finding::Finding;
+use crate::job::outcome::{JobFailure, job_failure};
 use crate::job::outline::Outline;
-use crate::job::{self, Mount, REPORT_PATH, archive, check, objects, obstacle};
-use crate::model::ensemble::{Ensemble, version_before_0_3};
+use crate::job::{self, Mount, REPORT_PATH, archive, check, objects};
+use crate::model::capability::Capability;
+use crate::model::ensemble::Ensemble;
 use crate::schedule::log;
 use crate::schedule::observe::Observation;
 use crate::text::digest;
@@ -106,9 +107,9 @@ async fn step(
     if !is_due {
         return Ok(State::Idle);
     }
-    if let Some(version) = version_before_0_3(&observation.ensemble) {
+    if let Some(version) = Capability::Listing.lacking(&observation.ensemble) {
         let message = format!("servers of {version} cannot do that. Upgrade the ensemble");
-        return Ok(State::Unsupported(job_failure(IMAGE_TOO_OLD, message)));
+        return Ok(State::Unsupported(JobFailure::of(Reason::ImageTooOld, message)));
     }
     let Some(ensemble) = objects::ensemble(client, &namespace, &schedule.spec.ensemble_ref.name).await?
     else {
@@ -151,20 +152,18 @@ fn is_due(
 
 async fn observe(client: &Client, job: &Job, survey: Survey, now: Timestamp) -> Result<State, Error> {
     let pods = objects::pods(client, job).await?;
-    if let Some(found) = outcome::field(&pods, "survey") {
-        let report: Value = outcome::field(&pods, "survey").unwrap_or_default();
-        let periods = report["periods"].as_array().into_iter().flatten().filter_map(period).collect();
-        return Ok(State::Ended(Survey { found: Some(found), ..survey }, Ok(periods)));
-    }
-    let failure = match (outcome::state(job), outcome::lasting_failure(&pods)) {
-        (_, Some(failure)) => failure,
-        (JobState::Failed, _) => outcome::failure_of(job, &pods),
-        (JobState::Succeeded, _) => {
-            job_failure("ReportMissing", "the report of the Job was deleted with its pod")
-        }
-        _ if now.duration_since(survey.time.0) < TIME_MAX => return Ok(State::Running),
-        _ => {
-            let cause = obstacle::explain(client, job, &pods).await.map(|problem| format!(": {problem}"));
+    let failure = match Finding::at_once(job, &pods).explained(client, job, &pods).await {
+        Finding::Passed(report) => match report.and_then(|report| report.survey) {
+            Some(listed) => {
+                let periods = listed.periods.iter().map(period).collect();
+                return Ok(State::Ended(Survey { found: Some(found(*listed)), ..survey }, Ok(periods)));
+            }
+            None => job_failure("ReportMissing", "the report of the Job was deleted with its pod"),
+        },
+        Finding::Failed(failure) | Finding::Interrupted(failure) => failure,
+        Finding::Pending(_) if now.duration_since(survey.time.0) < TIME_MAX => return Ok(State::Running),
+        Finding::Pending(problem) => {
+            let cause = problem.map(|problem| format!(": {problem}"));
             job_failure(
                 "DeadlineExceeded",
                 format!("the Job did not end within five minutes{}", cause.unwrap_or_default()),
@@ -174,15 +173,27 @@ async fn observe(client: &Client, job: &Job, survey: Survey, now: Timestamp) -> 
     Ok(State::Ended(survey, Err(failure)))
 }
 
-/// Reads a period of the report. Its start is rounded up, so that the time in the status can be restored.
-fn period(listed: &Value) -> Option<Period> {
-    let from = log::time(listed["fromMs"].as_i64()?.saturating_add(999));
-    Some(Period {
-        until: log::time(listed["untilMs"].as_i64()?).max(from.clone()),
+fn found(listed: zke_report::Survey) -> FoundBackups {
+    FoundBackups {
+        unmanaged: listed.unmanaged,
+        unmanaged_bytes: listed.unmanaged_bytes,
+        newest_unmanaged: listed.newest_unmanaged,
+        of_other_ensembles: listed.of_other_ensembles,
+        unreadable: listed.unreadable,
+        earlier: listed.earlier,
+        newest_earlier: listed.newest_earlier,
+    }
+}
+
+/// Converts a period of the report. Its start is rounded up, so that the time in the status can be restored.
+fn period(listed: &zke_report::Period) -> Period {
+    let from = log::time(listed.from_ms.saturating_add(999));
+    Period {
+        until: log::time(listed.until_ms).max(from.clone()),
         from,
-        ensemble_id: listed["ensembleID"].as_str()?.to_owned(),
-        chain: listed["chain"].as_str()?.to_owned(),
-    })
+        ensemble_id: listed.ensemble_id.clone(),
+        chain: listed.chain.clone(),
+    }
 }
 
 fn build(

@@ -12,12 +12,13 @@ use kube::api::PropagationPolicy;
 use kube::{Client, Resource, ResourceExt};
 use zke_api::condition::{self, VERIFIED, condition};
 use zke_api::{SCHEDULE_LABEL, Verification, ZkBackup, ZkBackupSchedule, ZkBackupScheduleStatus};
+use zke_report::{Loaded, Reason};
 
 use crate::error::{Error, Kind};
-use crate::job::check::{self, Finding};
-use crate::job::outcome::{IMAGE_TOO_OLD, JobFailure, Loaded, ReplayEnd, job_failure};
+use crate::job::finding::Finding;
+use crate::job::outcome::{JobFailure, job_failure};
 use crate::job::outline::{DEADLINE_S, Outline};
-use crate::job::{destination, memory, objects, replay};
+use crate::job::{check, destination, memory, objects, replay};
 use crate::model::ensemble::Ensemble;
 use crate::pod::pod_template::variable;
 use crate::schedule::log;
@@ -41,7 +42,8 @@ pub enum State {
     },
     Ended {
         backup: String,
-        result: Result<(Loaded, Option<ReplayEnd>), JobFailure>,
+        /// The tree, and the time in ms up to which the log was replayed.
+        result: Result<(Loaded, Option<i64>), JobFailure>,
     },
 }
 
@@ -103,9 +105,9 @@ impl State {
                     Ok((Loaded { nodes, seconds }, end)) => {
                         let mut message =
                             format!("{backup}: {nodes} nodes were loaded in {seconds:.2} seconds");
-                        message.extend(end.map(|end| {
-                            format!(", and the log was replayed up to {}", log::time(end.time_ms).0)
-                        }));
+                        message.extend(
+                            end.map(|end| format!(", and the log was replayed up to {}", log::time(end).0)),
+                        );
                         said(true, "Verified", message)
                     }
                     Err(failure) => said(false, &failure.reason, format!("{backup}: {}", failure.message)),
@@ -213,15 +215,15 @@ async fn observe(
         objects::replace(client, job, &larger).await?;
         return Ok(Some(State::Running { backup, problem: None }));
     }
-    let result = match check::finding(client, job, &pods).await {
+    let result = match Finding::of(job, &pods).explained(client, job, &pods).await {
         Finding::Passed(None) => return Ok(None),
         Finding::Passed(Some(report)) => {
             let message =
                 "its checksums are correct, but this version cannot load its tree: upgrade the ensemble";
             report
                 .loaded
-                .map(|loaded| (loaded, report.replay))
-                .ok_or_else(|| job_failure(IMAGE_TOO_OLD, message))
+                .map(|loaded| (loaded, report.replay.and_then(|replay| replay.time_ms)))
+                .ok_or_else(|| JobFailure::of(Reason::ImageTooOld, message))
         }
         Finding::Failed(failure) | Finding::Interrupted(failure) => Err(failure),
         Finding::Pending(problem) => {

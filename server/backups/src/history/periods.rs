@@ -175,16 +175,20 @@ impl Period {
         self.ensemble.as_deref() == Some(ensemble) || self.ensemble_id.to_string() == ensemble
     }
 
+    pub fn to_report(&self) -> zke_report::Period {
+        zke_report::Period {
+            ensemble: self.ensemble.clone(),
+            ensemble_id: self.ensemble_id.to_string(),
+            chain: self.chain.to_string(),
+            from_ms: self.from_ms,
+            until_ms: self.until_ms,
+            from_zxid: self.from_zxid.to_string(),
+            until_zxid: self.until_zxid.to_string(),
+        }
+    }
+
     pub fn to_json(&self) -> Value {
-        json!({
-            "ensemble": self.ensemble,
-            "ensembleID": self.ensemble_id.to_string(),
-            "chain": self.chain.to_string(),
-            "fromMs": self.from_ms,
-            "untilMs": self.until_ms,
-            "fromZxid": self.from_zxid.to_string(),
-            "untilZxid": self.until_zxid.to_string(),
-        })
+        json!(self.to_report())
     }
 }
 

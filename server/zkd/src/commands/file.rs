@@ -36,7 +36,7 @@ impl Input {
         let verified = archive.finish(None)?;
         let failed =
             |reason, message| Box::new(Failure { reason, message, artifact: Some((&verified).into()) });
-        verified.check(self.sha256.as_deref()).map_err(|error| failed(error.kind.into(), error.message))?;
+        verified.check(self.sha256.as_deref()).map_err(|error| failed(error.kind, error.message))?;
         let decoded = decoded.map_err(|error| {
             failed(Reason::Corrupt, format!("{location} cannot be restored: {}", chain(&error)))
         })?;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use zke_consensus::{OldSessions, Restoration, import_offline};
+use zke_report::ZooKeeper;
 use zke_storage::disk::replace_file;
 use zke_storage::{ArchiveHeader, ArchiveWriter, LogId};
 use zke_tree::{EnsembleId, MemberId, State, StateBuilder, StoredNode, is_session_id};
@@ -18,7 +19,7 @@ use zke_zookeeper_files::{DataTree, Position, Progress, Restored, session_passwo
 use super::ReportTo;
 use super::blank_member::{ArchiveParams, BlankMember, Chunks};
 use super::directories::{Directories, member_name};
-use super::report::{Failure, Outcome, Reason, Report, ZooKeeper, storage};
+use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::restore::because;
 use super::source::{Files, Source};
 use crate::config::LOG_SEGMENT_BYTES;
@@ -66,7 +67,11 @@ pub(super) fn verify(from: &Source, accept_loss: Option<Zxid>) -> Outcome<Report
     let begun = state.begin_with_sessions(u64::try_from(accepted_epoch).unwrap_or_default());
     begun.map_err(|error| Failure::new(Reason::InvalidRequest, error.to_string()))?;
     let message = format!("{summary} of {} can be imported", directory.path().display());
-    let zookeeper = ZooKeeper { position: summary.position, accepted_epoch };
+    let zookeeper = ZooKeeper {
+        epoch: summary.position.epoch,
+        zxid: Zxid(summary.position.zxid).to_string(),
+        accepted_epoch,
+    };
     Ok(Report { zookeeper: Some(zookeeper), ..Report::succeeded(message) })
 }
 

@@ -1,7 +1,6 @@
 //! `zkd latest`: finds the latest backup of an ensemble. It writes nothing to the destination.
 
 use clap::Args;
-use serde_json::json;
 use zke_backups::{Location, StoreArgs};
 
 use super::report::{Artifact, Outcome, Report};
@@ -30,14 +29,14 @@ impl Latest {
         let listing = self.volume.list(destination, &self.store.load()?)?;
         let Some(chosen) = zke_backups::latest(&listing, ensemble, now_ms())? else {
             let message = format!("{destination} has no backup of {ensemble}");
-            return Ok(Report { latest: Some(json!({"found": false})), ..Report::succeeded(message) });
+            return Ok(Report { latest: Some(zke_report::Latest::default()), ..Report::succeeded(message) });
         };
         Ok(Report {
             artifact: chosen
                 .artifact
                 .clone()
                 .map(|artifact| Artifact { path: chosen.path.clone(), ..artifact }),
-            latest: Some(json!({"found": true, "createdMs": chosen.created_ms})),
+            latest: Some(zke_report::Latest { found: true, created_ms: Some(chosen.created_ms) }),
             ..Report::succeeded(format!(
                 "the latest backup of {ensemble} is {}",
                 destination.join(&chosen.path)

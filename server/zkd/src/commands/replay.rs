@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::json;
 use zke_backups::replay::{Notice, Past, Plan, Tree, WAIT_MAX};
 use zke_backups::{
     Access, Artifact, BucketBackup, Details, Error, ErrorKind, Keys, Listed, Location, Moment, Purpose,
@@ -158,7 +157,7 @@ impl Replay {
             artifact.sha256
         );
         Report {
-            replay: Some(json!({"url": url, "zxid": zxid, "timeMs": time_ms})),
+            replay: Some(zke_report::Replay { url: Some(url), zxid: zxid.clone(), time_ms, entries: None }),
             artifact: Some(artifact),
             ..Report::succeeded(message)
         }
@@ -178,7 +177,7 @@ pub(super) fn verify(archive: &Location, access: &Access, mut report: Report) ->
             Err(error) => {
                 let message =
                     format!("{archive} is intact, but the archived log cannot be replayed: {error}");
-                return Err(Failure::new(error.kind.into(), message));
+                return Err(Failure::new(error.kind, message));
             }
         }
     }
@@ -190,7 +189,12 @@ pub(super) fn verify(archive: &Location, access: &Access, mut report: Report) ->
     };
     report.message +=
         &format!("; replayed {entries} entries of the log, up to {}", Moment::Time(end.time_ms));
-    report.replay = Some(json!({"zxid": end.zxid.to_string(), "timeMs": end.time_ms, "entries": entries}));
+    report.replay = Some(zke_report::Replay {
+        url: None,
+        zxid: end.zxid.to_string(),
+        time_ms: Some(end.time_ms),
+        entries: Some(entries),
+    });
     Ok(report)
 }
 

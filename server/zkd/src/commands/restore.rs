@@ -157,7 +157,7 @@ fn why_unreadable(error: &io::Error) -> Reason {
             return Reason::ChecksumMismatch;
         }
         if let Some(error) = error.downcast_ref::<zke_backups::Error>() {
-            return error.kind.into();
+            return error.kind;
         }
         cause = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
             Some(inner) => Some(inner),

@@ -3,11 +3,10 @@
 //! The whole archive is verified before the first node is sent. The ensemble records the progress under a token, so the
 //! command can be repeated: it continues an unfinished restore, and does not even open the archive for a finished one.
 //!
-//! The folder has the reading of the archive, the sending of its nodes, and the summary for the report.
+//! The folder has the reading of the archive, and the sending of its nodes.
 
 mod passes;
 mod sender;
-pub(super) mod summary;
 
 use clap::Args;
 use zke_backups::Location;

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use serde_json::{Value, json};
 use zke_backups::log::Period;
 use zke_backups::{FlawKind, Listed, Purpose};
 
@@ -38,20 +37,6 @@ pub struct Survey {
     pub(super) report: ReportTo,
 }
 
-/// The result of a survey. The fields are those of `status.destination.found` in a ZkBackupSchedule.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Findings {
-    unmanaged: u64,
-    unmanaged_bytes: u64,
-    newest_unmanaged: Vec<String>,
-    of_other_ensembles: u64,
-    unreadable: u64,
-    earlier: u64,
-    newest_earlier: Option<String>,
-    /// The newest periods of the log archive, for `status.log`.
-    periods: Vec<Value>,
-}
-
 impl Survey {
     pub(super) fn run(&self) -> Outcome<Report> {
         let (listing, report) = self.destination.list()?;
@@ -62,7 +47,7 @@ impl Survey {
                 && backup.created_ms <= self.until_ms
                 && backup.flaw_kind() != Some(FlawKind::Unfinished)
         };
-        let mut found = Findings::default();
+        let mut found = zke_report::Survey::default();
         for backup in listing.iter().rev().filter(counts) {
             if backup.is_of(&self.of) && backup.created_ms < self.began_ms {
                 found.earlier += 1;
@@ -73,49 +58,23 @@ impl Survey {
             let end = backup.path.rsplit('-').next().and_then(|end| end.split('.').next());
             if !end.is_some_and(|end| managed.contains(end)) {
                 eprintln!("not managed: {:?}", backup.path);
-                found.add_unmanaged(backup, &self.of);
+                add_unmanaged(&mut found, backup, &self.of);
             }
         }
         let mut periods = self.destination.periods(&listing)?;
         periods.retain(|period| period.is_of(&self.of));
         found.periods =
-            periods[periods.len().saturating_sub(PERIODS_MAX)..].iter().map(Period::to_json).collect();
+            periods[periods.len().saturating_sub(PERIODS_MAX)..].iter().map(Period::to_report).collect();
         Ok(Report { survey: Some(Box::new(found)), ..report })
     }
 }
 
-impl Findings {
-    fn add_unmanaged(&mut self, backup: &Listed, ensemble: &str) {
-        self.unmanaged += 1;
-        self.unmanaged_bytes = self.unmanaged_bytes.saturating_add(backup.size_bytes);
-        self.of_other_ensembles += u64::from(backup.ensemble.as_ref().is_some_and(|name| name != ensemble));
-        self.unreadable += u64::from(backup.flaw.is_some());
-        if self.newest_unmanaged.len() < PATHS_MAX {
-            self.newest_unmanaged.push(backup.path.clone());
-        }
-    }
-
-    /// Removes the least important path, or else the oldest period, to shorten a report.
-    pub(super) fn pop_path(&mut self) -> Option<String> {
-        self.newest_unmanaged
-            .pop()
-            .or_else(|| self.newest_earlier.take())
-            .or_else(|| (!self.periods.is_empty()).then(|| self.periods.remove(0).to_string()))
-    }
-
-    pub(super) fn to_json(&self) -> Value {
-        let mut found = json!({
-                    "unmanaged": self.unmanaged,
-                    "unmanagedBytes": self.unmanaged_bytes,
-                    "newestUnmanaged": self.newest_unmanaged,
-                    "ofOtherEnsembles": self.of_other_ensembles,
-                    "unreadable": self.unreadable,
-                    "earlier": self.earlier,
-                    "newestEarlier": self.newest_earlier,
-        });
-        if !self.periods.is_empty() {
-            found["periods"] = json!(self.periods);
-        }
-        found
+fn add_unmanaged(found: &mut zke_report::Survey, backup: &Listed, ensemble: &str) {
+    found.unmanaged += 1;
+    found.unmanaged_bytes = found.unmanaged_bytes.saturating_add(backup.size_bytes);
+    found.of_other_ensembles += u64::from(backup.ensemble.as_ref().is_some_and(|name| name != ensemble));
+    found.unreadable += u64::from(backup.flaw.is_some());
+    if found.newest_unmanaged.len() < PATHS_MAX {
+        found.newest_unmanaged.push(backup.path.clone());
     }
 }

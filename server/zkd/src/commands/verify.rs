@@ -8,11 +8,12 @@ use std::time::Instant;
 use clap::Args;
 use zke_backups::{Archive, Location};
 use zke_consensus::{load_archive, memory_holds, memory_limit_for, volume_bytes_min};
+use zke_report::Loaded;
 use zke_tree::{RestoredSize, State};
 use zke_wire::Zxid;
 
 use super::file::Input;
-use super::report::{Failure, Loaded, Outcome, Reason, Report};
+use super::report::{Failure, Outcome, Reason, Report};
 use super::{ReportTo, import, replay, source};
 
 #[derive(Debug, Clone, Args)]
@@ -90,7 +91,7 @@ impl Verify {
             artifact: Some((&verified).into()),
             volume_bytes_min: Some(volume_bytes_min(tree_bytes)),
             memory_bytes: Some(memory_bytes),
-            loaded: nodes.map(|nodes| Loaded { nodes, duration }),
+            loaded: nodes.map(|nodes| Loaded { nodes: nodes as u64, seconds: duration.as_secs_f64() }),
             ..Report::succeeded(message)
         })
     }

@@ -8,19 +8,19 @@ use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Client, ResourceExt};
-use serde_json::Value;
-use zke_api::{Artifact, ChosenBackup, IfNone, Latest};
+use zke_api::{ChosenBackup, IfNone, Latest};
 use zke_plan::Search;
+use zke_report::{Artifact, Report};
 
 use crate::ensemble::restore::{RETRY_AFTER, has_ended_before, jobs};
 use crate::error::Error;
-use crate::job::check::{self, Finding};
 use crate::job::destination::{keys_revision, missing};
-use crate::job::outcome::{self, JobFailure};
-use crate::job::{self, Mount, REPORT_PATH, archive, objects};
+use crate::job::finding::Finding;
+use crate::job::outcome::JobFailure;
+use crate::job::{self, Mount, REPORT_PATH, archive};
+use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::text::digest;
 
@@ -76,7 +76,7 @@ impl LatestBackup {
         job: &Job,
     ) -> Result<Option<Self>, Error> {
         let name = job.name_any();
-        let (state, message, valid_for) = match check::read(client, job).await? {
+        let (state, message, valid_for) = match Finding::read(client, job).await? {
             Finding::Interrupted(_) => return Ok(None),
             Finding::Pending(problem) => {
                 let problem = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
@@ -87,7 +87,7 @@ impl LatestBackup {
                 format!("{name}: {reason}: {message}. The search is repeated every few minutes"),
                 RETRY_AFTER,
             ),
-            Finding::Passed(_) => match reported(&objects::pods(client, job).await?) {
+            Finding::Passed(report) => match report.as_deref().and_then(reported) {
                 None => return Ok(None),
                 Some(chosen @ Some(_)) => {
                     return Ok(Some(Self { state: Search::Found, chosen, ..Self::default() }));
@@ -114,14 +114,14 @@ impl LatestBackup {
     }
 }
 
-/// Returns the choice of a successful Job. `None` if its report is lost or incomplete.
-fn reported(pods: &[Pod]) -> Option<Option<ChosenBackup>> {
-    let latest: Value = outcome::field(pods, "latest")?;
-    if latest["found"] == false {
+/// Returns the choice of a successful Job. `None` if its report is incomplete.
+fn reported(report: &Report) -> Option<Option<ChosenBackup>> {
+    let latest = report.latest?;
+    if !latest.found {
         return Some(None);
     }
-    let Artifact { path, sha256, zxid, ensemble_id, memory_bytes, .. } = outcome::field(pods, "artifact")?;
-    let time = Time(Timestamp::from_second(latest["createdMs"].as_i64()? / 1_000).ok()?);
+    let Artifact { path, sha256, zxid, ensemble_id, memory_bytes, .. } = report.artifact.clone()?;
+    let time = Time(Timestamp::from_second(latest.created_ms? / 1_000).ok()?);
     Some(Some(ChosenBackup { path, sha256, time, zxid, ensemble_id, memory_bytes }))
 }
 
@@ -131,7 +131,13 @@ fn build(ensemble: &Ensemble, latest: &Latest, revision: &str) -> Job {
     let (location, backed_up) =
         (archive::location(&latest.destination), latest.backed_up(&names.namespace, &names.name));
     let command = ["zkd", "latest", &location, "--ensemble", &backed_up, "--report", REPORT_PATH];
-    let image = match ensemble.spec.image.repository.as_ref().filter(|_| !ensemble.has_commands_of_0_3()) {
+    let image = match ensemble
+        .spec
+        .image
+        .repository
+        .as_ref()
+        .filter(|_| !Capability::Listing.is_in(&ensemble.version))
+    {
         Some(repository) => format!("{repository}:{}", env!("CARGO_PKG_VERSION")),
         None => ensemble.image(),
     };

@@ -60,7 +60,7 @@ impl Progress {
     /// Reports a problem or its end, and prints each change.
     pub fn set_problem(&self, failure: Option<&Failure>) {
         let (reason, message) =
-            failure.map(|it| (format!("{:?}", it.reason), it.message.clone())).unwrap_or_default();
+            failure.map(|it| (it.reason.to_string(), it.message.clone())).unwrap_or_default();
         let mut report = self.report.lock();
         report.problem_reason = reason;
         let has_changed = std::mem::replace(&mut report.problem, message) != report.problem;

@@ -9,11 +9,11 @@ use tonic::Code;
 use tonic::transport::Channel;
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{RestoreSubtreeChunk, RestoreSubtreeResponse, StatusResponse};
+use zke_report::Subtree;
 use zke_tree::{
     EnsembleId, RestoreBatch, RestoreNode, RestoreRequest, RestoreStop, SUBTREE_LEVEL, SnapshotNode,
 };
 
-use super::summary::SubtreeSummary;
 use crate::admin::CHUNK_BYTES;
 use crate::commands::blank_member::BlankMember;
 use crate::commands::member::{runtime, status, within};
@@ -30,7 +30,7 @@ pub(super) struct Sender {
     batch_bytes: usize,
     /// The number of nodes that earlier attempts have handled. They are only compared, in batches of their own.
     handled: u64,
-    pub summary: SubtreeSummary,
+    pub summary: Subtree,
 }
 
 impl Sender {
@@ -47,19 +47,20 @@ impl Sender {
             batch: RestoreBatch { request, source: None, position: 0, nodes: Vec::new(), is_last: false },
             batch_bytes: 0,
             handled: 0,
-            summary: SubtreeSummary::default(),
+            summary: Subtree::default(),
         };
         // A dry run without nodes is the query for the progress.
         let RestoreSubtreeResponse { position, created, overwritten, skipped, done, .. } =
             sender.call(true)?;
         sender.handled = position;
-        sender.summary = SubtreeSummary {
+        sender.summary = Subtree {
             created,
             overwritten,
             skipped,
             already_done: done,
             dry_run,
-            ..SubtreeSummary::default()
+            differing: Some(0),
+            ..Subtree::default()
         };
         Ok(sender)
     }
@@ -129,7 +130,7 @@ impl Sender {
         self.batch.request = own;
         for ((node, changed), would_change) in self.batch.nodes.iter().zip(changed).zip(answer?.changed) {
             if would_change && !changed {
-                eprintln!("differs: {}", node.path);
+                eprintln!("{}{}", Subtree::DIFFERS, node.path);
                 self.summary.add_differing(node.path.clone());
             }
         }

@@ -181,8 +181,12 @@ async fn nothing_stops_before_all_checks_have_passed() {
     let file = json!({"backupRef": null, "persistentVolumeClaim": {"claimName": "vault", "path": "b.zks"}, "acceptDataLoss": true});
     let large = json!({"result": "Succeeded", "artifact": artifact(), "volumeBytesMin": 1000 << 20});
     let stale = checked.with(checked.find("jobs/back-").0, json!({"status": {"completionTime": LONG_AGO}}));
+    let failed = json!({"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded"});
+    let without_pods =
+        asked.with(asked.find("jobs/back-").0, json!({"status": {"conditions": [failed]}})).without("pods/");
     for (cluster, expected) in [
         (asked.clone(), "Pending CheckingArchive"),
+        (without_pods, "Pending CheckingArchive"),
         (stale, "Pending CheckingArchive"),
         (asked.reported(json!({"result": "Failed", "reason": "WrongKey"})).await, "Failed WrongKey"),
         (asked.reported(large).await, "Failed VolumeTooSmall"),

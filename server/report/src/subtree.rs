@@ -1,6 +1,6 @@
 //! The part of a report that describes the restore of a subtree.
 
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 /// Maximum number of paths in a report. More would rarely fit into it.
 const PATHS_MAX: usize = 100;
@@ -8,8 +8,9 @@ const PATHS_MAX: usize = 100;
 const PATHS_BYTES_MAX: usize = 3_000;
 
 /// The numbers include earlier attempts with the same token.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SubtreeSummary {
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Subtree {
     pub created: u64,
     pub overwritten: u64,
     pub skipped: u64,
@@ -17,23 +18,28 @@ pub struct SubtreeSummary {
     pub dry_run: bool,
     /// The first paths that this attempt has created or overwritten.
     pub paths: Vec<String>,
-    /// The number of existing nodes that were skipped although their data or ACL differ, and the first of them.
-    pub differing: u64,
+    /// The number of existing nodes that were skipped although their data or ACL differ, and the first of them. Servers of
+    /// 0.2.0 do not compare them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub differing: Option<u64>,
     pub differing_paths: Vec<String>,
 }
 
-impl SubtreeSummary {
-    pub(super) fn add_path(&mut self, path: String) {
+impl Subtree {
+    /// The beginning of the line in the log for each of the differing paths. The report has room only for the first ones.
+    pub const DIFFERS: &str = "differs: ";
+
+    pub fn add_path(&mut self, path: String) {
         push_if_room(&mut self.paths, path);
     }
 
-    pub(super) fn add_differing(&mut self, path: String) {
-        self.differing += 1;
+    pub fn add_differing(&mut self, path: String) {
+        *self.differing.get_or_insert(0) += 1;
         push_if_room(&mut self.differing_paths, path);
     }
 
     /// Removes a path from the longer list, to shorten a report.
-    pub fn pop_path(&mut self) -> Option<String> {
+    pub(crate) fn pop_path(&mut self) -> Option<String> {
         if self.differing_paths.len() > self.paths.len() {
             self.differing_paths.pop()
         } else {
@@ -41,10 +47,10 @@ impl SubtreeSummary {
         }
     }
 
-    pub(super) fn message(&self, path: &str) -> String {
+    pub fn message(&self, path: &str) -> String {
         match self.differing {
-            0 => self.counts(path),
-            differing => format!(
+            None | Some(0) => self.counts(path),
+            Some(differing) => format!(
                 "{}. The data or the ACL of {differing} skipped nodes differ from the backup: to replace them, use --overwrite with a new token",
                 self.counts(path)
             ),
@@ -62,19 +68,6 @@ impl SubtreeSummary {
         format!(
             "{before}restored {path}: created {created} nodes, overwrote {overwritten} and skipped {skipped}"
         )
-    }
-
-    pub fn to_json(&self) -> Value {
-        json!({
-            "created": self.created,
-            "overwritten": self.overwritten,
-            "skipped": self.skipped,
-            "alreadyDone": self.already_done,
-            "dryRun": self.dry_run,
-            "paths": self.paths,
-            "differing": self.differing,
-            "differingPaths": self.differing_paths,
-        })
     }
 }
 
