@@ -5,7 +5,7 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
-use zke_api::condition::INITIALIZED;
+use zke_api::safety::Archive;
 use zke_api::{SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble, ZkRestore};
 use zke_backups::log::{Pruning, prune_log};
 use zke_backups::{Fate, Location, Retention, delete_each};
@@ -15,7 +15,7 @@ use crate::exit::{Exit, sentence};
 use crate::output::{self, Format, PLAIN, cell, counted, table};
 use crate::reach::ConnectOptions;
 use crate::reach::archive::{blocking, stored};
-use crate::reach::cluster::{Cluster, Effect, condition, name_of};
+use crate::reach::cluster::{Cluster, Effect, name_of};
 use crate::reach::destination::{Address, Destination, DestinationOptions};
 
 /// The number of paths for one run of `zkd`. They fit on a command line, and into the spec of a pod.
@@ -177,8 +177,8 @@ struct Objects {
     /// The ZkBackups, each after the address of its archive.
     backups: Vec<(String, Value)>,
     schedules: Vec<Value>,
-    /// The unfinished ZkRestores, and the ensembles that are being restored, as JSON.
-    restores: String,
+    restores: Vec<Value>,
+    ensembles: Vec<Value>,
 }
 
 impl Objects {
@@ -211,16 +211,11 @@ impl Objects {
             all => all,
         };
         let locate = |backup: Value| Some((Address::of(&stored(&backup)?).ok()?.to_string(), backup));
-        let mut restores = if_known(cluster.list::<ZkRestore>("").await)?;
-        restores.retain(|it| matches!(it["status"]["phase"].as_str(), None | Some("Pending" | "Running")));
-        for ensemble in if_known(cluster.list::<ZkEnsemble>("").await)? {
-            let has_begun = condition(&ensemble, INITIALIZED).is_some_and(|known| known.status == "True");
-            restores.push(if has_begun { ensemble["status"]["restoring"].clone() } else { ensemble });
-        }
         Ok(Self {
             backups: if_known(cluster.list::<ZkBackup>("").await)?.into_iter().filter_map(locate).collect(),
             schedules: if_known(cluster.list::<ZkBackupSchedule>("").await)?,
-            restores: json!(restores).to_string(),
+            restores: if_known(cluster.list::<ZkRestore>("").await)?,
+            ensembles: if_known(cluster.list::<ZkEnsemble>("").await)?,
             cluster: Some(cluster),
         })
     }
@@ -231,9 +226,11 @@ impl Objects {
 
     /// Returns why an archive must stay.
     fn objection(&self, url: &str, asked: &Prune) -> Option<String> {
-        // Several fields can name an archive. A match in another field only keeps it until that restore has ended.
-        let mut names = url.rsplit('/').take(1).chain(self.backups_of(url).map(name_of));
-        if names.any(|name| self.restores.contains(&format!("{name}\""))) {
+        let backups: Vec<_> = self.backups_of(url).map(name_of).collect();
+        let archive = Archive { address: url, backups: &backups };
+        if self.restores.iter().any(|restore| archive.is_needed_by_restore(restore))
+            || self.ensembles.iter().any(|ensemble| archive.is_needed_by_ensemble(ensemble))
+        {
             return Some("a restore needs it".to_owned());
         }
         self.backups_of(url).find_map(|backup| {
@@ -256,5 +253,46 @@ impl Objects {
             cluster.delete::<ZkBackup>(name).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Arguments {
+        #[command(flatten)]
+        prune: Prune,
+    }
+
+    #[test]
+    fn an_archive_stays_while_a_restore_names_it_or_may_replay_from_it() {
+        let asked = Arguments::parse_from(["prune", "s3://b/p", "--keep-last=1"]).prune;
+        let is_kept = |restores: &[Value], ensembles: &[Value]| {
+            let objects =
+                Objects { restores: restores.to_vec(), ensembles: ensembles.to_vec(), ..Objects::default() };
+            objects.objection("s3://b/p/0a/old.zks.age", &asked).is_some()
+        };
+        let file = |bucket: &str, path: &str| json!({"bucket": bucket, "path": path});
+        let latest = |prefix: &str| json!({"destination": {"s3": {"bucket": "b", "prefix": prefix}}});
+        for (source, expected) in [
+            (json!({"s3": file("b", "p/0a/old.zks.age")}), true),
+            (json!({"s3": file("b", "p/0a/new.zks.age")}), false),
+            (json!({"s3": file("b", "p/0a/new.zks.age"), "until": "0x10"}), true),
+            (json!({"s3": file("other", "p/0a/old.zks.age"), "until": "0x10"}), false),
+            (json!({"until": "0x10"}), true),
+            (json!({"latest": latest("p"), "until": "latest"}), true),
+            (json!({"latest": latest("q"), "until": "latest"}), false),
+        ] {
+            assert_eq!(is_kept(&[json!({"spec": source})], &[]), expected, "{source}");
+            assert!(!is_kept(&[json!({"spec": source, "status": {"phase": "Succeeded"}})], &[]), "{source}");
+            let mut ensemble = json!({"spec": {"bootstrap": {"restore": source}}});
+            assert_eq!(is_kept(&[], std::slice::from_ref(&ensemble)), expected, "{source}");
+            ensemble["status"]["conditions"] = json!([{"type": "Initialized", "status": "True"}]);
+            assert!(!is_kept(&[], &[ensemble]), "{source}");
+        }
     }
 }

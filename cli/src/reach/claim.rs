@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DynamicObject;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
-use zke_api::{NAME_LABEL, ZkBackup, ZkEnsemble};
+use zke_api::{ZkBackup, ZkEnsemble, safety};
 use zke_report::{Reason, Report};
 
 use self::pod::{Models, Task};
@@ -89,15 +89,7 @@ impl ClaimOptions {
 
 async fn models(cluster: &Cluster, place: &ConnectOptions, name: &str) -> Result<Models> {
     let claim = cluster.get::<PersistentVolumeClaim>(name).await?;
-    // With SELinux, a second pod would lock the member out of its volume.
-    if claim["metadata"]["labels"][NAME_LABEL]
-        .as_str()
-        .is_some_and(|ensemble| name.starts_with(&format!("data-{ensemble}-")))
-    {
-        return Err(
-            Exit::Usage.because(format!("{name} is the claim of a member: name the claim with the backups"))
-        );
-    }
+    expect_no_member(name, &claim)?;
     let has_written = |backup: &Value| {
         backup["spec"]["destination"]["persistentVolumeClaim"]["claimName"] == name
             && backup["status"]["phase"] == "Succeeded"
@@ -111,6 +103,16 @@ async fn models(cluster: &Cluster, place: &ConnectOptions, name: &str) -> Result
         visible::<StatefulSet>(cluster).await?.into_iter().find(|set| name_of(set) == name_of(&ensemble));
     let member = set.unwrap_or_default()["spec"]["template"]["spec"].clone();
     Ok(Models { claim, backup, ensemble, member })
+}
+
+/// With SELinux, a second pod would lock a member out of its volume.
+fn expect_no_member(name: &str, claim: &Value) -> Result<()> {
+    if safety::is_member_claim(|key| claim["metadata"]["labels"][key].as_str()) {
+        return Err(
+            Exit::Usage.because(format!("{name} is the claim of a member: name the claim with the backups"))
+        );
+    }
+    Ok(())
 }
 
 /// Lists the objects of a kind, unless the cluster lacks that kind or the user may not see it.
@@ -165,4 +167,24 @@ fn failure(message: &str) -> anyhow::Error {
         ""
     };
     Exit::of_reason(Reason::parse(&report.reason)).because(format!("{message}{advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_claim_of_a_member_is_refused_whatever_its_prefix() {
+        let of_member =
+            json!({"metadata": {"labels": {"zkensemble.dev/name": "zk", "app.kubernetes.io/name": "zkd"}}});
+        for name in ["data-zk-0", "zke-zk-0"] {
+            assert!(expect_no_member(name, &of_member).is_err(), "{name}");
+        }
+        assert!(
+            expect_no_member("vault", &json!({"metadata": {"labels": {"zkensemble.dev/name": "zk"}}}))
+                .is_ok()
+        );
+    }
 }

@@ -34,6 +34,11 @@ impl StoredArchive {
         Some(format!("{}/{}", self.destination.url()?, self.path))
     }
 
+    /// Returns the archive as an argument of `zke`: its URL, or `pvc://CLAIM/PATH`.
+    pub fn address(&self) -> String {
+        format!("{}/{}", self.destination.address(), self.path)
+    }
+
     /// Whether both name the same file, whatever their keys.
     pub fn is_same_file(&self, other: &Self) -> bool {
         let place = |it: &Self| (it.destination.to_string(), Path::new("/").join(it.file()));

@@ -3,7 +3,7 @@
 //! `crds/*.yaml` is generated from this crate ([`render`]) and never edited by hand. Rules that the API server can
 //! check by itself are in the schema, as CEL rules whose messages say what to do. The operator checks the rest
 //! (Secrets, live state) and reports it in a condition. Defaults that will never change are in the schema; the operator
-//! resolves the others in memory. This crate makes no decisions and no calls.
+//! resolves the others in memory. This crate makes no calls. Its only decisions are those in [`safety`].
 
 mod archive;
 mod auth;
@@ -35,6 +35,7 @@ mod reference;
 pub mod request;
 mod resources;
 mod restore;
+pub mod safety;
 mod schedule;
 mod selinux;
 mod server;

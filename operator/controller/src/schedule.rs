@@ -40,7 +40,6 @@ use zke_plan::schedule::{
 use zke_plan::{Cron, time_zone};
 
 use crate::error::Error;
-use crate::job::replay;
 use crate::kubernetes::apply::{patch_params, post_params};
 use crate::kubernetes::events::{event, publish};
 use crate::model::when_deleted;
@@ -236,10 +235,6 @@ impl Run<'_> {
         let verification = verify::State::advance(&self.context.client, schedule, newest, now).await;
         verification.report(schedule, &mut status, now);
         expired.retain(|name| !verification.reads(schedule, name));
-        let namespace = schedule.namespace().unwrap_or_default();
-        if has_log && !expired.is_empty() && replay::is_any_running(&self.context.client, &namespace).await? {
-            expired.clear();
-        }
         status::report_delayed(&mut status, &delayed, now);
         self.write(&status).await?;
         self.prune(observation.removable(&expired, now)).await?;

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
-use zke_api::{BackupPhase, MemberRole, MemberState, MemberStatus, NAME_LABEL, ZkBackup, condition};
+use zke_api::{BackupPhase, MemberRole, MemberState, MemberStatus, ZkBackup, condition, safety};
 use zke_plan::backup::{
     Attempt, EnsembleState, JobState, OtherBackup, QueueState, Source, WaitReason, ahead_of,
 };
@@ -177,11 +177,10 @@ impl Observation {
     /// Whether the destination has the labels of a member of any ensemble, or is a claim that a member of this ensemble
     /// may get later.
     fn is_member_claim(&self, request: &Request) -> bool {
-        let is_labelled = self.claim.as_ref().is_some_and(|claim| {
-            let labels = claim.labels();
-            labels.contains_key(NAME_LABEL)
-                && labels.get("app.kubernetes.io/name").is_some_and(|name| name == "zkd")
-        });
+        let is_labelled = self
+            .claim
+            .as_ref()
+            .is_some_and(|claim| safety::is_member_claim(|key| claim.labels().get(key).map(String::as_str)));
         let ordinal =
             self.ensemble.as_ref().and_then(|ensemble| ensemble.names.claim_ordinal(request.claim()?));
         is_labelled || ordinal.is_some()

@@ -8,23 +8,20 @@ use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt};
+use kube::{Client, ResourceExt};
 use serde_json::json;
 use zke_api::{Destination, Replayed, StoredArchive};
-use zke_plan::backup::JobState;
 use zke_report::{Artifact, Report};
 
 use crate::error::Error;
 use crate::job::finding::Finding;
-use crate::job::outcome::{self, JobFailure, job_failure};
+use crate::job::outcome::{JobFailure, job_failure};
 use crate::job::{self, Mount, REPORT_PATH, archive, memory, objects};
-use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 
 /// The time limit of a Job that replays. It is enough for a week of 5,000 writes per second.
 pub const DEADLINE_S: i64 = 6 * 3_600;
-/// Label on the Job. While such a Job runs, the schedules with `spec.log` in its namespace delete no backup.
+/// Label on the Job, by which people can select it.
 const LABEL: &str = "zkensemble.dev/replay";
 /// Annotation on the Job: its destination as JSON. The schedule that has named it may change.
 const DESTINATION_ANNOTATION: &str = "zkensemble.dev/destination";
@@ -112,14 +109,6 @@ pub async fn read(client: &Client, ensemble: &Ensemble, job: &Job) -> Result<Pro
         },
         Finding::Failed(failure) => Progress::Failed(failure),
     })
-}
-
-/// Whether a replay runs in the namespace. Only its Job knows which backup and which part of the log it reads.
-pub async fn is_any_running(client: &Client, namespace: &str) -> Result<bool, Error> {
-    let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
-    let is_running = |job: &Job| job.labels().contains_key(LABEL) && outcome::state(job) == JobState::Active;
-    let found = pages::list(&jobs, &ListParams::default().labels(LABEL), is_running).await;
-    Ok(!found.map_err(Error::kubernetes("listing the Jobs that replay"))?.is_empty())
 }
 
 fn reported(job: &Job, report: Report) -> Option<Replayed> {

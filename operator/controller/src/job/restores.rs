@@ -13,7 +13,7 @@ pub async fn unfinished(client: &Client, namespace: &str) -> Result<Vec<DynamicO
 }
 
 pub fn is_unfinished(restore: &DynamicObject) -> bool {
-    !matches!(restore.data["status"]["phase"].as_str(), Some("Succeeded" | "Failed" | "Rejected"))
+    zke_api::safety::is_unfinished(&restore.data["status"])
 }
 
 /// Returns the ZkRestores that `selects` accepts.

@@ -7,6 +7,7 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use serde::Deserialize as _;
+use zke_api::safety::Archive;
 use zke_api::{
     ARTIFACT_FINALIZER, BackupPhase, ExtraMetadata, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble,
     ZkEnsembleStatus, condition,
@@ -31,7 +32,7 @@ pub struct Observation {
     /// Other backups with the schedule's label or owner reference, such as copies and those that are being deleted. The
     /// retention rules ignore them, but `whenDeleted: Delete` and `Retain` in the template apply to them.
     pub others: Vec<ZkBackup>,
-    /// Names of backups that an ensemble or an unfinished ZkRestore refers to.
+    /// Names of backups that an ensemble refers to, or that a restore needs.
     pub referenced: BTreeSet<String>,
     /// The ensemble hibernates, so it cannot be backed up.
     pub hibernates: bool,
@@ -62,8 +63,11 @@ impl Observation {
         let resource = ApiResource::erase::<ZkEnsemble>(&());
         let ensembles: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource);
         let is_scheduled = |ensemble: &DynamicObject| ensemble.name_any() == schedule.spec.ensemble_ref.name;
-        let is_needed =
-            |ensemble: &DynamicObject| is_scheduled(ensemble) || !restored_from(&ensemble.data).is_empty();
+        let is_needed = |ensemble: &DynamicObject| {
+            is_scheduled(ensemble)
+                || !ensemble.data["spec"]["bootstrap"]["restore"].is_null()
+                || !restored_from(&ensemble.data).is_empty()
+        };
         let ensembles = pages::list(&ensembles, &ListParams::default(), is_needed)
             .await
             .map_err(Error::kubernetes("listing the ensembles"))?;
@@ -82,8 +86,10 @@ impl Observation {
             |it: &&DynamicObject| it.data["spec"]["ensembleRef"]["name"] == schedule.spec.ensemble_ref.name;
         let subtree_restored = restores.iter().filter(of_ensemble).filter_map(subtree_change).max();
         let unfinished = restores.iter().filter(|restore| restores::is_unfinished(restore));
-        let restored = unfinished.filter_map(|restore| restore.data["spec"]["backupRef"]["name"].as_str());
-        let referenced = referenced.chain(restored).map(str::to_owned).collect();
+        let mut referenced: BTreeSet<_> = referenced.map(str::to_owned).collect();
+        referenced.extend(needed(&backups, unfinished, |archive, it| archive.is_needed_by_restore(it)));
+        referenced
+            .extend(needed(&backups, ensembles.iter(), |archive, it| archive.is_needed_by_ensemble(it)));
         let missing = if spec.is_some() {
             destination::missing(client, &namespace, &schedule.spec.template.destination).await?
         } else {
@@ -223,6 +229,21 @@ fn subtree_change(restore: &DynamicObject) -> Option<jiff::Timestamp> {
     let status = zke_api::ZkRestoreStatus::deserialize(&restore.data["status"]).ok()?;
     status.subtree.filter(|it| !it.dry_run && !it.already_done && (it.created, it.overwritten) != (0, 0))?;
     Some(status.conditions.iter().find(|known| known.type_ == condition::READY)?.last_transition_time.0)
+}
+
+/// Returns the names of the backups that one of these objects needs.
+fn needed<'a>(
+    backups: &[ZkBackup],
+    objects: impl Iterator<Item = &'a DynamicObject>,
+    needs: fn(&Archive<'_>, &serde_json::Value) -> bool,
+) -> Vec<String> {
+    let objects: Vec<_> = objects.map(|object| serde_json::json!(object)).collect();
+    let is_needed = |backup: &&ZkBackup| {
+        let address = backup.archive().map_or_else(|| backup.spec.destination.address(), |it| it.address());
+        let archive = Archive { address: &address, backups: &[&backup.name_any()] };
+        objects.iter().any(|object| needs(&archive, object))
+    };
+    backups.iter().filter(is_needed).map(ResourceExt::name_any).collect()
 }
 
 fn restored_from(ensemble: &serde_json::Value) -> Vec<&str> {

@@ -209,6 +209,10 @@ fn the_deletion_of_a_backup_waits_only_for_an_unfinished_restore_from_it() {
     let file = format!("zk/shop/{}", path());
     let by_file = |claim: &str| json!({"persistentVolumeClaim": {"claimName": claim, "path": file}});
     let own = by_name("before-sale");
+    assert_eq!(
+        zke_api::safety::START_FAILURES,
+        [zke_plan::Reason::ArchiveRefused.name(), zke_plan::Reason::RestoreFailed.name()]
+    );
     for (ensemble, expected) in [
         (restored(&own, "Reconciling", "Bootstrapping", 2), true),
         (restored(&by_file("vault"), "Reconciling", "Bootstrapping", 2), true),
