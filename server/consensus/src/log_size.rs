@@ -122,11 +122,14 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let limits = Limits::of(growth.bytes_max(&core.options, shares), short);
         let raft = core.raft.trigger();
         let mut outcome = Ok(());
-        let by_bytes = snapshot.and_then(|snapshot| log_room.last_before(snapshot, limits.kept));
+        let unarchived = snapshot
+            .map_or(0, |snapshot| log_room.unarchived_entries(snapshot, shares, core.clock.boot_ms()));
+        let by_bytes = snapshot.and_then(|snapshot| {
+            log_room.last_before(snapshot, limits.kept).min(snapshot.checked_sub(unarchived))
+        });
         // A tree that is larger than the kept log takes long to load, so a restarted member misses many entries. To send
         // it a snapshot instead would take more time.
         let by_number = snapshot.filter(|_| tree_bytes < limits.kept).and_then(|snapshot| {
-            let unarchived = log_room.unarchived_entries(snapshot, core.clock.boot_ms());
             last_surplus_entry(snapshot, log_room.purged_index(), core.options.keep_entries.max(unarchived))
         });
         // Raft ignores an index that is already scheduled. It replaces this one by the index of its snapshot.

@@ -18,6 +18,8 @@ use crate::space::log_room::LogRoom;
 
 /// Time limit for reaching a read barrier: longer than an election. After that, the archiver uses another member.
 const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
+/// The same for a member that is stopping. The others may have stopped already.
+const LAST_BARRIER_DEADLINE: Duration = Duration::from_millis(500);
 /// The time for which entries are kept for a silent archiver: enough to replace its pod or its machine.
 const KEEP_MS: u64 = 3_600_000;
 /// The number of entries in which the last proposal is searched. Only elections and changes of members add others.
@@ -61,6 +63,24 @@ impl SealedLog {
 impl<R: AsyncRuntime> MemberHandle<R> {
     /// Returns the log of `ensemble` with every write that was acknowledged before this call.
     pub async fn read_log(&self, ensemble: EnsembleId) -> Result<SealedLog, AdminError> {
+        self.sealed_log(ensemble, None).await
+    }
+
+    /// Like [`Self::read_log`], for a member that is stopping. Without a quorum, it returns what it has applied, if that is
+    /// more than the `archived` entries. A shorter log would look like another history.
+    pub async fn read_last_log(
+        &self,
+        ensemble: EnsembleId,
+        archived: LogIndex,
+    ) -> Result<SealedLog, AdminError> {
+        self.sealed_log(ensemble, Some(archived)).await
+    }
+
+    async fn sealed_log(
+        &self,
+        ensemble: EnsembleId,
+        archived: Option<LogIndex>,
+    ) -> Result<SealedLog, AdminError> {
         use NotServing::{Diverged, Fenced, HistoryConflict, Retired};
 
         let Parts { core, barriers, acceptor, .. } = &*self.parts;
@@ -72,12 +92,15 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
         let time_ms = core.clock.wall_ms();
         let (replica, barrier) = (core.replica.clone(), barriers.ask());
-        let current = R::timeout(BARRIER_DEADLINE, async move {
+        let current = R::timeout(archived.map_or(BARRIER_DEADLINE, |_| LAST_BARRIER_DEADLINE), async move {
             let index = barrier.await.map_err(failed)?;
             replica.wait_applied(index).await;
             Ok::<_, AdminError>(())
         });
-        current.await.map_err(|_| AdminError::NotCurrent)??;
+        let current = current.await.unwrap_or(Err(AdminError::NotCurrent));
+        if archived.is_none_or(|archived| core.replica.applied_index() <= archived.0) {
+            current?;
+        }
         let seal = |state: &State| {
             if core.replica.is_loading() {
                 return Err(AdminError::NotCurrent);
@@ -93,7 +116,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         Ok(SealedLog { seal: core.replica.peek::<R, _>(seal).await?, log: acceptor.log_room.clone() })
     }
 
-    /// Keeps the entries from `index` on for an hour, as far as the log's limit in bytes allows. Replaces an earlier call.
+    /// Keeps the entries from `index` on for an hour, as far as the log's share of the volume allows. Replaces an earlier call.
     pub fn keep_log_from(&self, index: LogIndex) {
         self.parts.acceptor.log_room.keep_from(index.0, self.parts.core.clock.boot_ms() + KEEP_MS);
     }

@@ -18,6 +18,9 @@ use crate::space::volume_budget::Shares;
 use crate::types::RaftEntry;
 use crate::types::codec;
 
+/// Maximum number of entries that are kept for the archiver, because the index of each takes memory.
+const UNARCHIVED_ENTRIES_MAX: u64 = 4_000_000;
+
 /// The files of the log, on any kind of disk.
 trait Files: Send + Sync {
     fn filling(&self) -> FillLevel;
@@ -92,6 +95,11 @@ struct FillLevel {
 }
 
 impl FillLevel {
+    /// Whether only the room is left that writes may need during a purge.
+    fn is_nearly_full(self, shares: Shares) -> bool {
+        self.bytes > shares.log_bytes_max - shares.log_bytes_max / 16
+    }
+
     /// Whether an entry fits. An entry that is longer than the share of the log is accepted if it is the only
     /// one.
     fn takes(self, bytes: u64, shares: Shares) -> bool {
@@ -156,6 +164,9 @@ impl LogRoom {
         let takes = !self.is_wanted() && self.has_room(bytes, shares);
         if takes {
             self.taken_bytes.fetch_add(bytes, Relaxed);
+            if self.kept.lock().1 > 0 && self.files.filling().is_nearly_full(shares) {
+                self.review();
+            }
         } else {
             self.wanted_bytes.fetch_max(bytes.max(1), Relaxed);
             self.review();
@@ -241,10 +252,19 @@ impl LogRoom {
         *self.kept.lock() = (index, until_ms);
     }
 
-    /// The number of entries up to `last` that the archiver needs.
-    pub(crate) fn unarchived_entries(&self, last: u64, now_ms: u64) -> u64 {
+    /// The number of entries up to `last` that are kept for the archiver. They are given up before a write would wait
+    /// for their room.
+    pub(crate) fn unarchived_entries(&self, last: u64, shares: Shares, now_ms: u64) -> u64 {
         let (first, until_ms) = *self.kept.lock();
-        if now_ms < until_ms { (last + 1).saturating_sub(first) } else { 0 }
+        // An archiver that has not reached its store yet reports the index 0.
+        let is_purged = first > 0 && Some(first) <= self.purged_index();
+        let entries = (last + 1).saturating_sub(first.max(self.purged_index().unwrap_or(0)));
+        let has_room = !self.is_short() && !self.files.filling().is_nearly_full(shares);
+        if now_ms < until_ms && !is_purged && has_room && entries <= UNARCHIVED_ENTRIES_MAX {
+            entries
+        } else {
+            0
+        }
     }
 
     /// Whether entries wait for room.

@@ -160,3 +160,27 @@ pub fn run(seed: u64) {
         assert!(last.exists("/back/child", &[]).is_ok());
     });
 }
+
+#[test]
+fn a_burst_is_kept_for_the_archiver_until_the_log_needs_its_room() {
+    let options = Options { snapshot_log_bytes: Some(8 << 10), ..Default::default() };
+    world::run_with(1, options, |world| async move {
+        world.set_segment_bytes(4 << 10);
+        let leader = world.start_with_session(3).await;
+        world.set_volume_bytes(leader, 1 << 20);
+        let member = world.member(leader);
+        let (first, ensemble) = (member.status().applied_index, member.status().identity.ensemble.unwrap());
+        member.keep_log_from(first);
+        // The log's quarter has room for about 240 of these writes.
+        for (writes, is_kept) in [(200, true), (200, false)] {
+            for _ in 0..writes {
+                let set =
+                    WriteOp::SetData { path: "/".to_owned(), data: Some(vec![7; 900].into()), version: -1 };
+                world.propose_and_wait(leader, write(set)).await;
+                world.sleep(Duration::from_millis(10)).await;
+            }
+            let log = member.read_log(ensemble).await.expect("the member serves");
+            assert_eq!(log.entries(first.0, 0).expect("the disk works").is_some(), is_kept);
+        }
+    });
+}
