@@ -78,7 +78,7 @@ spec:
                 - Delete
                 type: string
               destination:
-                description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                description: "Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs."
                 properties:
                   azure:
                     description: A container of Azure Blob Storage.
@@ -115,7 +115,7 @@ spec:
                       credentialsSecretRef:
                         description: |-
                           Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                          AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                          AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                         nullable: true
                         properties:
                           name:
@@ -193,6 +193,89 @@ spec:
                     required:
                     - secretRef
                     type: object
+                  gcs:
+                    description: A bucket of Google Cloud Storage.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of an existing bucket.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be only the name of the bucket or container, without a scheme or '/'
+                          rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                      caSecretRef:
+                        description: Secret whose key ca.crt holds the private CA of the endpoint.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      credentialsSecretRef:
+                        description: |-
+                          Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                          AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      endpoint:
+                        description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            endpoint must begin with https:// or http://, and have no user, password or
+                            query
+                          rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                      prefix:
+                        description: Folder in the bucket. Defaults to its root.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                            them, and none of them . or ..
+                          rule: >-
+                            size(self) <= 200 &&
+                            self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                      proxy:
+                        description: >-
+                          URL of the HTTP proxy through which the Jobs reach the store, for example
+                          `http://proxy.example:3128`.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: proxy must begin with http:// or https://, and have no user, password or path
+                          rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                      serviceAccountName:
+                        description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                      rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                   persistentVolumeClaim:
                     description: >-
                       A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -249,7 +332,7 @@ spec:
                       credentialsSecretRef:
                         description: |-
                           Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                          AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                          AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                         nullable: true
                         properties:
                           name:
@@ -330,8 +413,8 @@ spec:
                       rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                 type: object
                 x-kubernetes-validations:
-                - message: set exactly one of persistentVolumeClaim, s3 and azure
-                  rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                  rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
               ensembleRef:
                 description: A ZkEnsemble in the same namespace.
                 properties:

@@ -192,7 +192,7 @@ spec:
                     - Delete
                     type: string
                   destination:
-                    description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                    description: "Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs."
                     properties:
                       azure:
                         description: A container of Azure Blob Storage.
@@ -229,7 +229,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -307,6 +307,89 @@ spec:
                         required:
                         - secretRef
                         type: object
+                      gcs:
+                        description: A bucket of Google Cloud Storage.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          prefix:
+                            description: Folder in the bucket. Defaults to its root.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                them, and none of them . or ..
+                              rule: >-
+                                size(self) <= 200 &&
+                                self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       persistentVolumeClaim:
                         description: >-
                           A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -363,7 +446,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -444,8 +527,8 @@ spec:
                           rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                     type: object
                     x-kubernetes-validations:
-                    - message: set exactly one of persistentVolumeClaim, s3 and azure
-                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                    - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                   source:
                     default: PreferFollower
                     description: The member that creates the archive.
@@ -609,10 +692,78 @@ spec:
                         minimum: 0.0
                         type: integer
                     type: object
+                  rebuild:
+                    description: >-
+                      What a new ensemble would have got from the destination, at the time of the
+                      listing.
+                    nullable: true
+                    properties:
+                      backup:
+                        description: >-
+                          The result with the latest backup alone, or with the archived log. It has
+                          either a time or a reason.
+                        properties:
+                          chain:
+                            description: ID of the chain with which the replay ends.
+                            nullable: true
+                            type: string
+                          message:
+                            default: ""
+                            description: The path of the backup, or the description of the failure.
+                            type: string
+                          reason:
+                            description: The cause of the failure in one word.
+                            nullable: true
+                            type: string
+                          time:
+                            description: The restored moment.
+                            format: date-time
+                            nullable: true
+                            type: string
+                          zxid:
+                            description: The last write at that moment.
+                            nullable: true
+                            type: string
+                        type: object
+                      log:
+                        description: >-
+                          The result with the latest backup alone, or with the archived log. It has
+                          either a time or a reason.
+                        properties:
+                          chain:
+                            description: ID of the chain with which the replay ends.
+                            nullable: true
+                            type: string
+                          message:
+                            default: ""
+                            description: The path of the backup, or the description of the failure.
+                            type: string
+                          reason:
+                            description: The cause of the failure in one word.
+                            nullable: true
+                            type: string
+                          time:
+                            description: The restored moment.
+                            format: date-time
+                            nullable: true
+                            type: string
+                          zxid:
+                            description: The last write at that moment.
+                            nullable: true
+                            type: string
+                        type: object
+                      revision:
+                        description: Digest of the settings and the Secrets that were tried.
+                        type: string
+                    required:
+                    - backup
+                    - log
+                    - revision
+                    type: object
                   revision:
                     description: >-
-                      Digest of the destination and the ID of the ensemble. After a change, the
-                      destination is listed again.
+                      Digest of the destination, its Secrets and the ID of the ensemble. After a
+                      change, the destination is listed again.
                     type: string
                   time:
                     description: Time at which the Job was created.
@@ -803,7 +954,7 @@ spec:
                             credentialsSecretRef:
                               description: |-
                                 Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                               nullable: true
                               properties:
                                 name:
@@ -881,6 +1032,89 @@ spec:
                           required:
                           - secretRef
                           type: object
+                        gcs:
+                          description: A bucket of Google Cloud Storage.
+                          nullable: true
+                          properties:
+                            bucket:
+                              description: Name of an existing bucket.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be only the name of the bucket or container, without a scheme or '/'
+                                rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                            caSecretRef:
+                              description: Secret whose key ca.crt holds the private CA of the endpoint.
+                              nullable: true
+                              properties:
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                    rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              required:
+                              - name
+                              type: object
+                            credentialsSecretRef:
+                              description: |-
+                                Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                              nullable: true
+                              properties:
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                    rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                              required:
+                              - name
+                              type: object
+                            endpoint:
+                              description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: >-
+                                  endpoint must begin with https:// or http://, and have no user, password or
+                                  query
+                                rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                            prefix:
+                              description: Folder in the bucket. Defaults to its root.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: >-
+                                  prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                  them, and none of them . or ..
+                                rule: >-
+                                  size(self) <= 200 &&
+                                  self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                            proxy:
+                              description: >-
+                                URL of the HTTP proxy through which the Jobs reach the store, for example
+                                `http://proxy.example:3128`.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: proxy must begin with http:// or https://, and have no user, password or path
+                                rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                            serviceAccountName:
+                              description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          required:
+                          - bucket
+                          type: object
+                          x-kubernetes-validations:
+                          - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                            rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                         persistentVolumeClaim:
                           description: >-
                             A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -937,7 +1171,7 @@ spec:
                             credentialsSecretRef:
                               description: |-
                                 Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                               nullable: true
                               properties:
                                 name:
@@ -1018,8 +1252,8 @@ spec:
                             rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       type: object
                       x-kubernetes-validations:
-                      - message: set exactly one of persistentVolumeClaim, s3 and azure
-                        rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                      - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                        rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                     keepLast:
                       description: The value of spec.retention.keepLast.
                       format: int64
@@ -1079,7 +1313,7 @@ spec:
             self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
         - message: "immediate is for new schedules, and this one has begun: create a ZkBackup to back up now"
           rule: "!self.spec.immediate || oldSelf.spec.immediate || !has(self.status) || !has(self.status.settledTime)"
-        - message: "the log is only archived to buckets: set template.destination.s3 or azure, or remove log"
+        - message: "the log is only archived to buckets: set template.destination.s3, azure or gcs, or remove log"
           rule: "!has(self.spec.log) || !has(self.spec.template.destination.persistentVolumeClaim)"
         - message: "the log holds passwords of sessions and deleted data, so it must be encrypted: set template.destination.encryption"
           rule: "!has(self.spec.log) || has(self.spec.template.destination.encryption)"

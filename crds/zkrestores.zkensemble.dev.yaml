@@ -90,7 +90,7 @@ spec:
                   credentialsSecretRef:
                     description: |-
                       Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                     nullable: true
                     properties:
                       name:
@@ -211,6 +211,96 @@ spec:
                 required:
                 - name
                 type: object
+              gcs:
+                description: An archive in Google Cloud Storage, for which no ZkBackup exists.
+                nullable: true
+                properties:
+                  bucket:
+                    description: Name of an existing bucket.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be only the name of the bucket or container, without a scheme or '/'
+                      rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                  caSecretRef:
+                    description: Secret whose key ca.crt holds the private CA of the endpoint.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  credentialsSecretRef:
+                    description: |-
+                      Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  endpoint:
+                    description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        endpoint must begin with https:// or http://, and have no user, password or
+                        query
+                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                  path:
+                    description: The whole key of the archive, including the prefix.
+                    maxLength: 1024
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        path must be the key of the archive in the bucket, for example
+                        shop/ID/NAME.zks, not a URL
+                      rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                  proxy:
+                    description: >-
+                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                      `http://proxy.example:3128`.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                  serviceAccountName:
+                    description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                  sha256:
+                    description: Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: sha256 must be 64 hex digits, as sha256sum prints them
+                      rule: size(self) <= 64 && self.matches('^[0-9a-fA-F]{64}$')
+                required:
+                - bucket
+                - path
+                type: object
+                x-kubernetes-validations:
+                - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                  rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
               minWait:
                 default: 10m
                 description: |-
@@ -301,7 +391,7 @@ spec:
                   credentialsSecretRef:
                     description: |-
                       Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                     nullable: true
                     properties:
                       name:
@@ -394,7 +484,7 @@ spec:
                 nullable: true
                 properties:
                   destination:
-                    description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                    description: "Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs."
                     properties:
                       azure:
                         description: A container of Azure Blob Storage.
@@ -431,7 +521,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -509,6 +599,89 @@ spec:
                         required:
                         - secretRef
                         type: object
+                      gcs:
+                        description: A bucket of Google Cloud Storage.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          prefix:
+                            description: Folder in the bucket. Defaults to its root.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                them, and none of them . or ..
+                              rule: >-
+                                size(self) <= 200 &&
+                                self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       persistentVolumeClaim:
                         description: >-
                           A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -565,7 +738,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -646,8 +819,8 @@ spec:
                           rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                     type: object
                     x-kubernetes-validations:
-                    - message: set exactly one of persistentVolumeClaim, s3 and azure
-                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                    - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                 required:
                 - destination
                 type: object
@@ -671,14 +844,14 @@ spec:
             - ensembleRef
             type: object
             x-kubernetes-validations:
-            - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure, or only until"
-              rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])"
+            - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and gcs, or only until"
+              rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])"
             - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
               rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
             - message: "until needs the archived log, which is only stored in buckets: restore from a bucket, or remove until"
               rule: "!has(self.until) || !(has(self.persistentVolumeClaim))"
             - message: "with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256"
-              rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256))"
+              rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))"
           status:
             default:
               observedGeneration: -1
@@ -693,7 +866,7 @@ spec:
                     description: An archive, with everything that a Job needs to read it.
                     properties:
                       destination:
-                        description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                        description: "Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs."
                         properties:
                           azure:
                             description: A container of Azure Blob Storage.
@@ -730,7 +903,7 @@ spec:
                               credentialsSecretRef:
                                 description: |-
                                   Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                 nullable: true
                                 properties:
                                   name:
@@ -808,6 +981,89 @@ spec:
                             required:
                             - secretRef
                             type: object
+                          gcs:
+                            description: A bucket of Google Cloud Storage.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: Name of an existing bucket.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be only the name of the bucket or container, without a scheme or '/'
+                                  rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                              caSecretRef:
+                                description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              credentialsSecretRef:
+                                description: |-
+                                  Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    endpoint must begin with https:// or http://, and have no user, password or
+                                    query
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                              prefix:
+                                description: Folder in the bucket. Defaults to its root.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                    them, and none of them . or ..
+                                  rule: >-
+                                    size(self) <= 200 &&
+                                    self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                              proxy:
+                                description: >-
+                                  URL of the HTTP proxy through which the Jobs reach the store, for example
+                                  `http://proxy.example:3128`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: proxy must begin with http:// or https://, and have no user, password or path
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                              serviceAccountName:
+                                description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                              rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                           persistentVolumeClaim:
                             description: >-
                               A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -864,7 +1120,7 @@ spec:
                               credentialsSecretRef:
                                 description: |-
                                   Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                 nullable: true
                                 properties:
                                   name:
@@ -945,8 +1201,8 @@ spec:
                               rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                         type: object
                         x-kubernetes-validations:
-                        - message: set exactly one of persistentVolumeClaim, s3 and azure
-                          rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                        - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                          rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                       memoryBytes:
                         description: Memory of the archive's tree, if it is known.
                         format: int64
@@ -1083,7 +1339,7 @@ spec:
                     description: An archive, with everything that a Job needs to read it.
                     properties:
                       destination:
-                        description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                        description: "Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs."
                         properties:
                           azure:
                             description: A container of Azure Blob Storage.
@@ -1120,7 +1376,7 @@ spec:
                               credentialsSecretRef:
                                 description: |-
                                   Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                 nullable: true
                                 properties:
                                   name:
@@ -1198,6 +1454,89 @@ spec:
                             required:
                             - secretRef
                             type: object
+                          gcs:
+                            description: A bucket of Google Cloud Storage.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: Name of an existing bucket.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be only the name of the bucket or container, without a scheme or '/'
+                                  rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                              caSecretRef:
+                                description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              credentialsSecretRef:
+                                description: |-
+                                  Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    endpoint must begin with https:// or http://, and have no user, password or
+                                    query
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                              prefix:
+                                description: Folder in the bucket. Defaults to its root.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: >-
+                                    prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                    them, and none of them . or ..
+                                  rule: >-
+                                    size(self) <= 200 &&
+                                    self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                              proxy:
+                                description: >-
+                                  URL of the HTTP proxy through which the Jobs reach the store, for example
+                                  `http://proxy.example:3128`.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: proxy must begin with http:// or https://, and have no user, password or path
+                                  rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                              serviceAccountName:
+                                description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                              rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                           persistentVolumeClaim:
                             description: >-
                               A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -1254,7 +1593,7 @@ spec:
                               credentialsSecretRef:
                                 description: |-
                                   Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                  AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                 nullable: true
                                 properties:
                                   name:
@@ -1335,8 +1674,8 @@ spec:
                               rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                         type: object
                         x-kubernetes-validations:
-                        - message: set exactly one of persistentVolumeClaim, s3 and azure
-                          rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                        - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                          rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                       memoryBytes:
                         description: Memory of the archive's tree, if it is known.
                         format: int64
@@ -1469,8 +1808,8 @@ spec:
         - message: "the present data is backed up before it is replaced: set safetyBackup.destination, or skipSafetyBackup"
           rule: >-
             has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.until) &&
-            !has(self.spec.s3) && !has(self.spec.azure) || has(self.spec.safetyBackup) ||
-            (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss) ||
+            !has(self.spec.s3) && !has(self.spec.azure) && !has(self.spec.gcs) ||
+            has(self.spec.safetyBackup) || (has(self.spec.acceptDataLoss) && self.spec.acceptDataLoss) ||
             (has(self.spec.skipSafetyBackup) && self.spec.skipSafetyBackup)
         - message: "skipSafetyBackup omits the backup before a restore of the whole tree: remove it, or remove path and safetyBackup"
           rule: "!(has(self.spec.skipSafetyBackup) && self.spec.skipSafetyBackup) || !(has(self.spec.path) || has(self.spec.safetyBackup))"
@@ -1486,19 +1825,20 @@ spec:
             oldSelf.spec.persistentVolumeClaim) && has(self.spec.s3) == has(oldSelf.spec.s3) &&
             (!has(oldSelf.spec.s3) || has(self.spec.s3) && self.spec.s3 == oldSelf.spec.s3) &&
             has(self.spec.azure) == has(oldSelf.spec.azure) && (!has(oldSelf.spec.azure) ||
-            has(self.spec.azure) && self.spec.azure == oldSelf.spec.azure) &&
-            has(self.spec.encryption) == has(oldSelf.spec.encryption) && (!has(oldSelf.spec.encryption) ||
-            has(self.spec.encryption) && self.spec.encryption == oldSelf.spec.encryption) &&
-            has(self.spec.until) == has(oldSelf.spec.until) && (!has(oldSelf.spec.until) ||
-            has(self.spec.until) && self.spec.until == oldSelf.spec.until) && has(self.spec.path) ==
-            has(oldSelf.spec.path) && (!has(oldSelf.spec.path) || has(self.spec.path) &&
-            self.spec.path == oldSelf.spec.path) && has(self.spec.overwrite) ==
-            has(oldSelf.spec.overwrite) && (!has(oldSelf.spec.overwrite) || has(self.spec.overwrite) &&
-            self.spec.overwrite == oldSelf.spec.overwrite) && has(self.spec.dryRun) ==
-            has(oldSelf.spec.dryRun) && (!has(oldSelf.spec.dryRun) || has(self.spec.dryRun) &&
-            self.spec.dryRun == oldSelf.spec.dryRun) && (!has(oldSelf.spec.confirmEnsembleID) ||
-            has(self.spec.confirmEnsembleID) && self.spec.confirmEnsembleID ==
-            oldSelf.spec.confirmEnsembleID)
+            has(self.spec.azure) && self.spec.azure == oldSelf.spec.azure) && has(self.spec.gcs) ==
+            has(oldSelf.spec.gcs) && (!has(oldSelf.spec.gcs) || has(self.spec.gcs) &&
+            self.spec.gcs == oldSelf.spec.gcs) && has(self.spec.encryption) ==
+            has(oldSelf.spec.encryption) && (!has(oldSelf.spec.encryption) || has(self.spec.encryption) &&
+            self.spec.encryption == oldSelf.spec.encryption) && has(self.spec.until) ==
+            has(oldSelf.spec.until) && (!has(oldSelf.spec.until) || has(self.spec.until) &&
+            self.spec.until == oldSelf.spec.until) && has(self.spec.path) == has(oldSelf.spec.path) &&
+            (!has(oldSelf.spec.path) || has(self.spec.path) && self.spec.path ==
+            oldSelf.spec.path) && has(self.spec.overwrite) == has(oldSelf.spec.overwrite) &&
+            (!has(oldSelf.spec.overwrite) || has(self.spec.overwrite) && self.spec.overwrite ==
+            oldSelf.spec.overwrite) && has(self.spec.dryRun) == has(oldSelf.spec.dryRun) &&
+            (!has(oldSelf.spec.dryRun) || has(self.spec.dryRun) && self.spec.dryRun ==
+            oldSelf.spec.dryRun) && (!has(oldSelf.spec.confirmEnsembleID) || has(self.spec.confirmEnsembleID)
+            && self.spec.confirmEnsembleID == oldSelf.spec.confirmEnsembleID)
     served: true
     storage: true
     subresources:

@@ -9,6 +9,7 @@ mod latest;
 mod moment;
 mod phases;
 mod reader;
+mod recovery_point;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};

@@ -374,7 +374,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -471,6 +471,96 @@ spec:
                         required:
                         - secretRef
                         type: object
+                      gcs:
+                        description: An archive in Google Cloud Storage, for which no ZkBackup exists.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          path:
+                            description: The whole key of the archive, including the prefix.
+                            maxLength: 1024
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                path must be the key of the archive in the bucket, for example
+                                shop/ID/NAME.zks, not a URL
+                              rule: size(self) <= 1024 && self.matches('^[^/$]+(/[^/$]+)*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          sha256:
+                            description: Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: sha256 must be 64 hex digits, as sha256sum prints them
+                              rule: size(self) <= 64 && self.matches('^[0-9a-fA-F]{64}$')
+                        required:
+                        - bucket
+                        - path
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       latest:
                         description: |-
                           The newest backup at a destination, except safety backups. Existing volumes with data are used instead. This field
@@ -478,7 +568,7 @@ spec:
                         nullable: true
                         properties:
                           destination:
-                            description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                            description: "Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs."
                             properties:
                               azure:
                                 description: A container of Azure Blob Storage.
@@ -515,7 +605,7 @@ spec:
                                   credentialsSecretRef:
                                     description: |-
                                       Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                     nullable: true
                                     properties:
                                       name:
@@ -593,6 +683,89 @@ spec:
                                 required:
                                 - secretRef
                                 type: object
+                              gcs:
+                                description: A bucket of Google Cloud Storage.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Name of an existing bucket.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be only the name of the bucket or container, without a scheme or '/'
+                                      rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                                  caSecretRef:
+                                    description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  credentialsSecretRef:
+                                    description: |-
+                                      Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        endpoint must begin with https:// or http://, and have no user, password or
+                                        query
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                                  prefix:
+                                    description: Folder in the bucket. Defaults to its root.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                        them, and none of them . or ..
+                                      rule: >-
+                                        size(self) <= 200 &&
+                                        self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  proxy:
+                                    description: >-
+                                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                                      `http://proxy.example:3128`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                                  serviceAccountName:
+                                    description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - bucket
+                                type: object
+                                x-kubernetes-validations:
+                                - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                                  rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                               persistentVolumeClaim:
                                 description: >-
                                   A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -649,7 +822,7 @@ spec:
                                   credentialsSecretRef:
                                     description: |-
                                       Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                     nullable: true
                                     properties:
                                       name:
@@ -730,8 +903,8 @@ spec:
                                   rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                             type: object
                             x-kubernetes-validations:
-                            - message: set exactly one of persistentVolumeClaim, s3 and azure
-                              rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                            - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                              rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                           ensemble:
                             description: >-
                               The ZkEnsemble whose backups are considered, instead of those of this one. It
@@ -826,7 +999,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -925,14 +1098,14 @@ spec:
                           rule: "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|0x[0-9a-fA-F]{1,16})$')"
                     type: object
                     x-kubernetes-validations:
-                    - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and latest"
-                      rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.latest)].exists_one(given, given)"
+                    - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure, gcs and latest"
+                      rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs), has(self.latest)].exists_one(given, given)"
                     - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
                       rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
                     - message: "until needs the archived log, which is only stored in buckets: restore from a bucket, or remove until"
                       rule: "!has(self.until) || !(has(self.persistentVolumeClaim) || has(self.latest) && has(self.latest.destination.persistentVolumeClaim))"
                     - message: "with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256"
-                      rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256))"
+                      rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))"
                     - message: "the key of the latest backup is part of its destination: move encryption to latest.destination"
                       rule: "!has(self.latest) || !has(self.encryption)"
                 type: object
@@ -2342,7 +2515,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -2420,6 +2593,89 @@ spec:
                         required:
                         - secretRef
                         type: object
+                      gcs:
+                        description: A bucket of Google Cloud Storage.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be only the name of the bucket or container, without a scheme or '/'
+                              rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                          caSecretRef:
+                            description: Secret whose key ca.crt holds the private CA of the endpoint.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          credentialsSecretRef:
+                            description: |-
+                              Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                  rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                endpoint must begin with https:// or http://, and have no user, password or
+                                query
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                          prefix:
+                            description: Folder in the bucket. Defaults to its root.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                them, and none of them . or ..
+                              rule: >-
+                                size(self) <= 200 &&
+                                self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                          proxy:
+                            description: >-
+                              URL of the HTTP proxy through which the Jobs reach the store, for example
+                              `http://proxy.example:3128`.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy must begin with http:// or https://, and have no user, password or path
+                              rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                          serviceAccountName:
+                            description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                              rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                          rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       persistentVolumeClaim:
                         description: >-
                           A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -2476,7 +2732,7 @@ spec:
                           credentialsSecretRef:
                             description: |-
                               Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                              AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                             nullable: true
                             properties:
                               name:
@@ -2557,8 +2813,8 @@ spec:
                           rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                     type: object
                     x-kubernetes-validations:
-                    - message: set exactly one of persistentVolumeClaim, s3 and azure
-                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                    - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                      rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                   type:
                     default: Automatic
                     description: >-
@@ -3191,6 +3447,56 @@ spec:
                   type: object
                 maxItems: 1024
                 type: array
+              recoveryPoint:
+                description: |-
+                  The newest moment that the present manifests and Secrets would bring back if the cluster were lost. Without
+                  spec.bootstrap.restore, it describes a manual restore. Absent if the ensemble has no backups and no schedule.
+                nullable: true
+                properties:
+                  message:
+                    description: The place of the data, or the cause as a sentence.
+                    type: string
+                  observedTime:
+                    description: >-
+                      Time at which this was written. A later `time` alone is written at most once a
+                      minute.
+                    format: date-time
+                    type: string
+                  reason:
+                    description: The cause in one word, unless the state is Known.
+                    nullable: true
+                    type: string
+                  source:
+                    description: Whether the data ends with a backup, or with the archived log after it.
+                    enum:
+                    - Backup
+                    - Log
+                    - null
+                    nullable: true
+                    type: string
+                  state:
+                    description: Whether the result of a rebuild is known, or it would fail.
+                    enum:
+                    - Known
+                    - Failing
+                    - Unknown
+                    type: string
+                  time:
+                    description: All writes before this time would come back. Set if the state is Known.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  warnings:
+                    description: The failures of the ensemble's schedules.
+                    items:
+                      type: string
+                    maxItems: 1024
+                    type: array
+                required:
+                - message
+                - observedTime
+                - state
+                type: object
               rejected:
                 description: |-
                   A pod template that failed on the first member. The last working template is used instead until the spec
@@ -3367,7 +3673,7 @@ spec:
                         description: An archive, with everything that a Job needs to read it.
                         properties:
                           destination:
-                            description: "Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure."
+                            description: "Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs."
                             properties:
                               azure:
                                 description: A container of Azure Blob Storage.
@@ -3404,7 +3710,7 @@ spec:
                                   credentialsSecretRef:
                                     description: |-
                                       Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                     nullable: true
                                     properties:
                                       name:
@@ -3482,6 +3788,89 @@ spec:
                                 required:
                                 - secretRef
                                 type: object
+                              gcs:
+                                description: A bucket of Google Cloud Storage.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Name of an existing bucket.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be only the name of the bucket or container, without a scheme or '/'
+                                      rule: size(self) <= 222 && self.matches('^[A-Za-z0-9][-A-Za-z0-9._]*$')
+                                  caSecretRef:
+                                    description: Secret whose key ca.crt holds the private CA of the endpoint.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  credentialsSecretRef:
+                                    description: |-
+                                      Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
+                                    nullable: true
+                                    properties:
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: "must be the name of a Secret: lower-case letters, digits, '-' and '.'"
+                                          rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: URL of the service. Defaults to `https://storage.googleapis.com`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        endpoint must begin with https:// or http://, and have no user, password or
+                                        query
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ][^@?#$ ]*$')
+                                  prefix:
+                                    description: Folder in the bucket. Defaults to its root.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: >-
+                                        prefix must be names of letters, digits, '.', '_', '=' and '-' with '/' between
+                                        them, and none of them . or ..
+                                      rule: >-
+                                        size(self) <= 200 &&
+                                        self.matches('^([.]*[-A-Za-z0-9_=][-A-Za-z0-9._=]*(/|$))*$')
+                                  proxy:
+                                    description: >-
+                                      URL of the HTTP proxy through which the Jobs reach the store, for example
+                                      `http://proxy.example:3128`.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: proxy must begin with http:// or https://, and have no user, password or path
+                                      rule: size(self) <= 253 && self.matches('^https?://[^/@?#$ ]+/?$')
+                                  serviceAccountName:
+                                    description: ServiceAccount of the Jobs, whose cloud identity is used instead of keys.
+                                    maxLength: 253
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: "must be the name of a ServiceAccount: lower-case letters, digits, '-' and '.'"
+                                      rule: size(self) <= 253 && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                                required:
+                                - bucket
+                                type: object
+                                x-kubernetes-validations:
+                                - message: set either credentialsSecretRef, or serviceAccountName for the pod's identity
+                                  rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                               persistentVolumeClaim:
                                 description: >-
                                   A PersistentVolumeClaim in the same namespace. Backups that use the same claim
@@ -3538,7 +3927,7 @@ spec:
                                   credentialsSecretRef:
                                     description: |-
                                       Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+                                      AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
                                     nullable: true
                                     properties:
                                       name:
@@ -3619,8 +4008,8 @@ spec:
                                   rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                             type: object
                             x-kubernetes-validations:
-                            - message: set exactly one of persistentVolumeClaim, s3 and azure
-                              rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)"
+                            - message: set exactly one of persistentVolumeClaim, s3, azure and gcs
+                              rule: "[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)"
                           memoryBytes:
                             description: Memory of the archive's tree, if it is known.
                             format: int64

@@ -127,12 +127,25 @@ groups:
 
   - alert: ZkeLogArchiveBehind
     expr: |
-      time() - max by (namespace, ensemble) (zke_operator_log_archived_timestamp_seconds) > 300
+      time() - (
+        max by (namespace, ensemble) (zke_operator_recovery_point_timestamp_seconds{source="Log"})
+          and on (namespace, ensemble) zke_operator_log_archived_timestamp_seconds
+        or max by (namespace, ensemble) (zke_operator_log_archived_timestamp_seconds)
+      ) > 300
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "The writes of the last {{ $value | humanizeDuration }} to {{ $labels.namespace }}/{{ $labels.ensemble }} cannot be restored from its archived log."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkelogarchivebehind
+
+  - alert: ZkeRebuildAtRisk
+    expr: |
+      max by (namespace, ensemble) (zke_operator_ensemble_condition{type="RebuildAtRisk", status="True", reason!="OtherKey"})
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A rebuild of {{ $labels.namespace }}/{{ $labels.ensemble }} from its manifests would fail, or could lose writes that it need not lose."
+      runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkerebuildatrisk
 
   - alert: ZkeBackupDeletionPending
     expr: |

@@ -11,7 +11,7 @@ mod tests;
 use anyhow::Result;
 use jiff::Timestamp;
 use zke_admin::insight::{Peer, Progress, Summary};
-use zke_api::{MemberRole, MemberState, ZkEnsembleStatus, condition};
+use zke_api::{MemberRole, MemberState, RecoveryPoint, RecoveryState, ZkEnsembleStatus, condition};
 
 use crate::exit::{Exit, sentence};
 use crate::output::{Format, age};
@@ -78,7 +78,8 @@ fn compose(
     let follow = best.and_then(|best| best.follow.clone());
     let is_move_unwell =
         follow.as_ref().is_some_and(|follow| follow.problem.is_some() || follow.first_difference.is_some());
-    let health = if status.is_some_and(|status| status.phase.as_deref() == Some("Hibernated")) {
+    let is_hibernated = status.is_some_and(|status| status.phase.as_deref() == Some("Hibernated"));
+    let health = if is_hibernated {
         members.clear();
         Health::Hibernated
     } else if !members.iter().any(Row::serves) {
@@ -104,6 +105,8 @@ fn compose(
         last_backup: status
             .and_then(|status| status.backup.as_ref())
             .map(|last| format!("{}, {} ago", last.last_backup, since(last.last_success_time.0, now))),
+        rebuild: status.and_then(|status| Some(rebuild(status.recovery_point.as_ref()?, is_hibernated, now))),
+        recovery_point: status.and_then(|status| status.recovery_point.clone()),
         note: denied.map(|error| {
             format!("this is the operator's last report, because a member is unreachable: {error}")
         }),
@@ -217,12 +220,22 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
     let message = |type_, value| find(type_, value).map(|one| one.message.clone());
     let at_rest = find(condition::READY, "True").filter(|ready| ready.reason != "AsSpecified");
     let stalled = message(condition::STALLED, "True");
+    let point = status.recovery_point.as_ref();
+    let mut of_backups: Vec<_> = point.iter().flat_map(|point| point.warnings.clone()).collect();
+    of_backups.extend(
+        [message(condition::BACKUP_HEALTHY, "False"), message(condition::REBUILD_AT_RISK, "True")]
+            .into_iter()
+            .flatten(),
+    );
     let doing = match (&status.operation, at_rest) {
         _ if !is_current => {
             "has not processed the current spec yet. If this persists, check that it is running".to_owned()
         }
         (_, Some(ready)) => ready.message.clone(),
         (Some(operation), _) => format!("{}, for {}", operation.type_, since(operation.started_at.0, now)),
+        _ if find(condition::READY, "True").is_some() && !of_backups.is_empty() => {
+            "the members are as specified, but the backups need attention".to_owned()
+        }
         _ if find(condition::READY, "True").is_some() => "nothing to do".to_owned(),
         _ => "no operation in progress".to_owned(),
     };
@@ -230,7 +243,6 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
     let access = message(condition::ACCESS_READY, "False").filter(|access| waiting.as_ref() != Some(access));
     let warnings = [
         access,
-        message(condition::BACKUP_HEALTHY, "False"),
         message(condition::OPERATOR_CONFLICT, "True"),
         message(condition::MAJORITY_COLOCATED, "True"),
         message(condition::LOW_ON_SPACE, "True"),
@@ -241,7 +253,22 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
         doing,
         waiting_for: waiting.filter(|_| stalled.is_none()),
         needs_help: stalled,
-        warnings: warnings.into_iter().flatten().collect(),
+        warnings: warnings.into_iter().flatten().chain(of_backups).collect(),
+    }
+}
+
+/// Says what a rebuild would bring back.
+fn rebuild(point: &RecoveryPoint, is_hibernated: bool, now: Timestamp) -> String {
+    let message = &point.message;
+    match (&point.time, point.state) {
+        (Some(time), _) if is_hibernated => {
+            format!("a rebuild would bring back the state of {:.0}, from {message}", time.0)
+        }
+        (Some(time), _) => {
+            format!("a rebuild would lose the last {}; it would use {message}", since(time.0, now))
+        }
+        (None, RecoveryState::Failing) => format!("a rebuild would fail: {message}"),
+        (None, _) => format!("unknown: {message}"),
     }
 }
 

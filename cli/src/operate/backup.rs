@@ -23,7 +23,7 @@ use crate::reach::{ConnectOptions, Target};
 pub struct Backup {
     #[command(flatten)]
     pub named: EnsembleName,
-    /// A volume claim, pvc://CLAIM/FOLDER, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of the schedule or the last backup].
+    /// A volume claim, pvc://CLAIM/FOLDER, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of the schedule or the last backup].
     /// Outside Kubernetes: a directory or a URL
     #[arg(long, value_name = "CLAIM|DIR|URL")]
     to: Option<String>,
@@ -48,7 +48,7 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
     let service = location.as_ref().and_then(Address::url).map(|url| url.service);
     if asked.bucket.settings.names_bucket() && service.is_none() {
         return Err(Exit::Usage
-            .because("the options for a bucket need --to s3://BUCKET/PREFIX or az://CONTAINER/PREFIX"));
+            .because("the options for a bucket need --to s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"));
     }
     ignored::warn_of_common(target.place, service.as_slice());
     let Some(managed) = &target.managed else {

@@ -35,9 +35,12 @@ pub fn warn_of_common(place: &ConnectOptions, services: &[Service]) {
     }
     if services.is_empty() {
         warn(place, &[ADDRESS, ACCESS, &["store-ca-file"]].concat(), "the backup is not in a bucket");
-    } else if !services.contains(&Service::S3) {
+        return;
+    }
+    if !services.contains(&Service::S3) {
         warn(place, &["region", "virtual-hosted", "kms-key-id"], "the bucket is not one of S3");
-    } else if !services.contains(&Service::Azure) {
+    }
+    if !services.contains(&Service::Azure) {
         warn(place, &["account"], "the bucket is not one of Azure");
     }
 }

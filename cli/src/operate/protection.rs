@@ -53,7 +53,7 @@ pub fn of_backup(destination: &Value, others: &[Value], spec: &Value) -> Vec<Str
 
 /// `None` for a claim.
 fn uses_tls(destination: &Value) -> Option<bool> {
-    let store = destination.get("s3").or(destination.get("azure"))?;
+    let store = ["s3", "azure", "gcs"].iter().find_map(|field| destination.get(field))?;
     Some(store["endpoint"].as_str().is_none_or(|endpoint| endpoint.starts_with("https://")))
 }
 

@@ -35,7 +35,7 @@ pub struct BucketOptions {
 /// The options that a destination in Kubernetes also has.
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 pub struct BucketSettings {
-    /// The address of the object store [default: AWS_ENDPOINT_URL or AZURE_STORAGE_ENDPOINT, or that of the cloud]
+    /// The address of the object store [default: AWS_ENDPOINT_URL, AZURE_STORAGE_ENDPOINT or GOOGLE_BASE_URL, or that of the cloud]
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     /// The region of the S3 bucket [default: AWS_REGION]
@@ -190,9 +190,7 @@ impl BucketOptions {
                     "the backup is encrypted: name the Secret with its key with --encryption-secret",
                 ));
             }
-            Address::Direct(Location::Url(url)) => {
-                (self.object(url, "path")?, if url.service == Service::S3 { "s3" } else { "azure" })
-            }
+            Address::Direct(Location::Url(url)) => (self.object(url, "path")?, field_of(url.service)),
             Address::Claim(file) => {
                 let kind = "persistentVolumeClaim";
                 (self.encrypted(json!({kind: {"claimName": file.claim, "path": file.path}})), kind)
@@ -247,10 +245,11 @@ impl BucketSettings {
     }
 
     /// Returns the settings that locate the store, with the names of their variables.
-    fn address(&mut self, service: Service) -> [(&'static str, &mut Option<String>); 2] {
+    fn address(&mut self, service: Service) -> Vec<(&'static str, &mut Option<String>)> {
         match service {
-            Service::S3 => [("AWS_ENDPOINT_URL", &mut self.endpoint), ("AWS_REGION", &mut self.region)],
-            Service::Azure => [
+            Service::Gcs => vec![("GOOGLE_BASE_URL", &mut self.endpoint)],
+            Service::S3 => vec![("AWS_ENDPOINT_URL", &mut self.endpoint), ("AWS_REGION", &mut self.region)],
+            Service::Azure => vec![
                 ("AZURE_STORAGE_ENDPOINT", &mut self.endpoint),
                 ("AZURE_STORAGE_ACCOUNT_NAME", &mut self.account),
             ],
@@ -266,7 +265,11 @@ impl BucketSettings {
 
     /// Completes the settings from a destination. The files in `given` replace its Secrets.
     fn or_stored(self, stored: &Destination, given: &Access) -> Self {
-        let service = if stored.azure.is_some() { Service::Azure } else { Service::S3 };
+        let service = match (&stored.azure, &stored.gcs) {
+            (Some(_), _) => Service::Azure,
+            (_, Some(_)) => Service::Gcs,
+            _ => Service::S3,
+        };
         let variables =
             stored.environment().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
         let s3 = stored.s3.as_ref().map(|s3| &s3.store);
@@ -312,12 +315,17 @@ impl BucketSettings {
                 &["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_SAS_KEY"],
                 &["AZURE_FEDERATED_TOKEN_FILE", "AZURE_CLIENT_SECRET"],
             ),
+            Service::Gcs => (
+                "GOOGLE_SERVICE_ACCOUNT_KEY or GOOGLE_APPLICATION_CREDENTIALS",
+                &["GOOGLE_SERVICE_ACCOUNT_KEY"],
+                &["GOOGLE_APPLICATION_CREDENTIALS", "GCE_METADATA_HOST"],
+            ),
         };
         if self.credentials_secret.is_some() {
             variables.retain(|name, _| keys.contains(&name.as_str()));
         }
         // A session token alone is no key.
-        if !keys[..2].iter().chain(identities).any(|name| variables.contains_key(*name)) {
+        if !keys.iter().take(2).chain(identities).any(|name| variables.contains_key(*name)) {
             return Err(Exit::Usage.because(match &self.credentials_secret {
                 Some(name) => format!("Secret {name} has no keys for {url}: it needs {advice}"),
                 None => format!(
@@ -337,7 +345,11 @@ impl BucketSettings {
             variables.remove(name);
             variables.extend(value.take().map(|value| (name.to_owned(), value)));
         }
-        let proxy = if url.service == Service::S3 { "AWS_PROXY_URL" } else { "AZURE_PROXY_URL" };
+        let proxy = match url.service {
+            Service::S3 => "AWS_PROXY_URL",
+            Service::Azure => "AZURE_PROXY_URL",
+            Service::Gcs => "GOOGLE_PROXY_URL",
+        };
         for (name, value) in [(proxy, self.proxy), ("AWS_SSE_KMS_KEY_ID", self.kms_key_id)] {
             variables.extend(value.map(|value| (name.to_owned(), value)));
         }
@@ -349,18 +361,16 @@ impl BucketSettings {
             self.credentials_secret.is_some() || self.service_account.is_some(),
             &format!("a Job needs access to {url}: add --credentials-secret or --service-account"),
         )?;
-        let (kind, mut store) = match url.service {
+        let mut store = match url.service {
             Service::S3 => {
                 let virtual_hosted = self.virtual_hosted.then_some(true);
-                (
-                    "s3",
-                    json!({"bucket": url.bucket, "region": self.region, "virtualHosted": virtual_hosted, "kmsKeyID": self.kms_key_id}),
-                )
+                json!({"bucket": url.bucket, "region": self.region, "virtualHosted": virtual_hosted, "kmsKeyID": self.kms_key_id})
             }
             Service::Azure => {
                 expect(self.account.is_some(), "name the storage account with --account")?;
-                ("azure", json!({"container": url.bucket, "account": self.account}))
+                json!({"container": url.bucket, "account": self.account})
             }
+            Service::Gcs => json!({"bucket": url.bucket}),
         };
         let reference = |name: &Option<String>| name.as_ref().map(|name| json!({"name": name})).into();
         store[key_field] = json!(Some(&url.key).filter(|key| !key.is_empty()));
@@ -372,7 +382,16 @@ impl BucketSettings {
         if let Some(fields) = store.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
         }
-        Ok(json!({kind: store}))
+        Ok(json!({field_of(url.service): store}))
+    }
+}
+
+/// Returns the field of a destination or a source that has the bucket.
+fn field_of(service: Service) -> &'static str {
+    match service {
+        Service::S3 => "s3",
+        Service::Azure => "azure",
+        Service::Gcs => "gcs",
     }
 }
 

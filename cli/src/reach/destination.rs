@@ -26,7 +26,7 @@ pub enum Address {
 
 #[derive(Args)]
 pub struct DestinationOptions {
-    /// s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, pvc://CLAIM/FOLDER or a directory
+    /// s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, pvc://CLAIM/FOLDER or a directory
     #[arg(value_name = "URL|DIR")]
     location: Option<String>,
     /// Use the destination of this ZkBackupSchedule, with its Secrets

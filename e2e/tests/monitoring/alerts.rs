@@ -80,8 +80,12 @@ impl<'a> Alerts<'a> {
             let words = text(&rule["expr"]).split(|letter: char| !letter.is_alphanumeric() && letter != '_');
             // Only an ensemble that follows ZooKeeper has this one. The test of the take-over checks its name.
             let words = words.filter(|word| *word != "zkd_follow_active");
-            // This one needs a bucket. The tests of the schedule check its name.
-            let words = words.filter(|word| *word != "zke_operator_log_archived_timestamp_seconds");
+            // These need a bucket. The tests of the schedule check their names.
+            let of_buckets = [
+                "zke_operator_log_archived_timestamp_seconds",
+                "zke_operator_recovery_point_timestamp_seconds",
+            ];
+            let words = words.filter(|word| !of_buckets.contains(word));
             for metric in words.filter(|word| word.starts_with("zkd_") || word.starts_with("zke_")) {
                 ensure!(
                     !self.prometheus.query(&format!("{metric}[1h]"))?.is_empty(),

@@ -14,7 +14,7 @@ use zke_kit::wait::wait_for;
 use crate::restore::buckets::{destination, encryption, follow, install_age};
 use crate::restore::{ensemble_id, expect, object, restore, text, zke};
 
-const ARCHIVER_MIB: u32 = 128;
+pub const ARCHIVER_MIB: u32 = 128;
 /// The zxid of the first deletion in the page's example.
 const EXAMPLE_ZXID: &str = "0x10000000b";
 
@@ -150,7 +150,7 @@ fn period(scenario: &Scenario) -> Result<()> {
 }
 
 /// Waits until all writes so far are archived, and returns `status.log` of the schedule.
-fn archived(scenario: &Scenario, schedule: &str) -> Result<Value> {
+pub fn archived(scenario: &Scenario, schedule: &str) -> Result<Value> {
     let written = typed(scenario, "date --utc +%FT%TZ")?;
     wait_for("the last write in the archive", READY_LIMIT, || {
         let log = scenario.get(&format!("zkbackupschedules/{schedule}"))?["status"]["log"].take();

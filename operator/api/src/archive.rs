@@ -7,7 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AzureDestination, BackupPhase, ClaimDestination, Destination, JobUser, Restore, S3Destination, ZkBackup,
+    AzureDestination, BackupPhase, ClaimDestination, Destination, GcsDestination, JobUser, Restore,
+    S3Destination, ZkBackup,
 };
 
 /// An archive, with everything that a Job needs to read it.
@@ -96,6 +97,9 @@ impl Restore {
             (file.path, file.sha256)
         } else if let Some(file) = self.s3.clone() {
             destination.s3 = Some(S3Destination { store: file.store, prefix: None });
+            (file.path, file.sha256)
+        } else if let Some(file) = self.gcs.clone() {
+            destination.gcs = Some(GcsDestination { store: file.store, prefix: None });
             (file.path, file.sha256)
         } else {
             let file = self.azure.clone()?;

@@ -5,7 +5,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{AzureStore, Encryption, Follow, Image, Latest, S3Store, log_archive, name, store};
+use crate::{AzureStore, Encryption, Follow, GcsStore, Image, Latest, S3Store, log_archive, name, store};
 
 /// Initial data of a new ensemble. It never overwrites volumes that were retained from an earlier ensemble.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -28,8 +28,8 @@ pub struct Bootstrap {
 /// sessions and their ephemeral nodes are dropped.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(
-    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.latest)].exists_one(given, given)")
-        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and latest"),
+    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs), has(self.latest)].exists_one(given, given)")
+        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure, gcs and latest"),
     validation = backup_name_rule(),
     validation = log_archive::bucket_rule("has(self.persistentVolumeClaim) || has(self.latest) && has(self.latest.destination.persistentVolumeClaim)"),
     validation = log_archive::checksum_rule(),
@@ -61,6 +61,9 @@ pub struct Restore {
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub azure: Option<ArchiveInAzure>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gcs: Option<ArchiveInGcs>,
 
     /// The key of an encrypted archive. With backupRef, it defaults to the key of that backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -114,6 +117,22 @@ pub struct ArchiveInS3 {
 pub struct ArchiveInAzure {
     #[serde(flatten)]
     pub store: AzureStore,
+
+    /// The whole key of the archive, including the prefix.
+    #[schemars(schema_with = "store::path")]
+    pub path: String,
+
+    /// Expected SHA-256 checksum of the stored bytes, as 64 hex digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "sha256")]
+    pub sha256: Option<String>,
+}
+
+/// An archive in Google Cloud Storage, for which no ZkBackup exists.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveInGcs {
+    #[serde(flatten)]
+    pub store: GcsStore,
 
     /// The whole key of the archive, including the prefix.
     #[schemars(schema_with = "store::path")]

@@ -1,7 +1,7 @@
 //! The conditions of our kinds, in the form that kstatus, Flux, Argo CD and `kubectl wait` understand.
 //!
-//! `Reconciling`, `Stalled`, `Degraded`, `Failing`, `DeletionPending`, `OperatorConflict`, `MajorityColocated` and
-//! `LowOnSpace` exist only while they are true. The others stay when they are false.
+//! `Reconciling`, `Stalled`, `Degraded`, `Failing`, `DeletionPending`, `OperatorConflict`, `MajorityColocated`,
+//! `LowOnSpace` and `RebuildAtRisk` exist only while they are true. The others stay when they are false.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
@@ -33,6 +33,8 @@ pub const OPERATOR_CONFLICT: &str = "OperatorConflict";
 pub const MAJORITY_COLOCATED: &str = "MajorityColocated";
 /// The tree has filled, or nearly filled, its share of the memory or the volume of a member.
 pub const LOW_ON_SPACE: &str = "LowOnSpace";
+/// A rebuild from the present manifests would fail, or may bring back less than the backups have.
+pub const REBUILD_AT_RISK: &str = "RebuildAtRisk";
 
 /// On a schedule: its last backup failed, or a slot was missed, and no backup has succeeded since.
 pub const FAILING: &str = "Failing";

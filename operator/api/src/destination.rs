@@ -6,18 +6,18 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AzureStore, S3Store, SecretRef, StoreAccess, name, store};
+use crate::{AzureStore, GcsStore, S3Store, SecretRef, StoreAccess, name, store};
 
 /// The key in the Secret of `encryption.secretRef`.
 pub const ENCRYPTION_KEY: &str = "key.txt";
 /// The addresses at which a pod gets its identity. Servers of 0.2.0 do not exclude them by themselves.
 const NOT_THROUGH_PROXY: &str = "169.254.0.0/16,fd00:ec2::/32";
 
-/// Location where the archive file is stored: one of persistentVolumeClaim, s3 and azure.
+/// Location where the archive file is stored: one of persistentVolumeClaim, s3, azure and gcs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("[has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].exists_one(given, given)")
-    .message("set exactly one of persistentVolumeClaim, s3 and azure"))]
+#[x_kube(validation = Rule::new("[has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].exists_one(given, given)")
+    .message("set exactly one of persistentVolumeClaim, s3, azure and gcs"))]
 pub struct Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ClaimDestination>,
@@ -27,6 +27,9 @@ pub struct Destination {
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub azure: Option<AzureDestination>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gcs: Option<GcsDestination>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
@@ -41,7 +44,11 @@ impl Destination {
     /// Returns the settings for access to the bucket. `None` for a claim.
     pub fn access(&self) -> Option<&StoreAccess> {
         let azure = self.azure.as_ref().map(|azure| &azure.store.access);
-        self.s3.as_ref().map(|s3| &s3.store.access).or(azure)
+        self.s3
+            .as_ref()
+            .map(|s3| &s3.store.access)
+            .or(azure)
+            .or(self.gcs.as_ref().map(|gcs| &gcs.store.access))
     }
 
     /// Returns the URL of the bucket with the prefix, without a final `/`. `None` for a claim.
@@ -59,6 +66,7 @@ impl Destination {
     pub fn folder(&self) -> &str {
         let folder = self.persistent_volume_claim.as_ref().and_then(|claim| claim.sub_path.as_deref());
         let folder = folder.or_else(|| self.s3.as_ref()?.prefix.as_deref());
+        let folder = folder.or_else(|| self.gcs.as_ref()?.prefix.as_deref());
         folder.or_else(|| self.azure.as_ref()?.prefix.as_deref()).unwrap_or_default().trim_end_matches('/')
     }
 
@@ -72,6 +80,10 @@ impl Destination {
 
     /// Returns the variables that `zkd` needs for the bucket, except the secret ones.
     pub fn environment(&self) -> Vec<(&'static str, String)> {
+        if let Some(GcsDestination { store, .. }) = &self.gcs {
+            let all = [("GOOGLE_BASE_URL", &store.endpoint), ("GOOGLE_PROXY_URL", &store.access.proxy)];
+            return all.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
+        }
         let s3 = self.s3.as_ref().map(|s3| &s3.store);
         let azure = self.azure.as_ref().map(|azure| &azure.store);
         let endpoint = |s3: &S3Store| match s3.virtual_hosted {
@@ -104,6 +116,7 @@ impl Destination {
     /// Returns the keys that are read from the Secret with the credentials. Each is also the name of its variable.
     pub fn credential_keys(&self) -> &'static [&'static str] {
         match self.azure {
+            None if self.gcs.is_some() => &["GOOGLE_SERVICE_ACCOUNT_KEY"],
             None => &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
             Some(_) => &["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_SAS_KEY"],
         }
@@ -112,12 +125,13 @@ impl Destination {
     /// Returns groups of keys. The Secret with the credentials must have one key of each group.
     pub fn required_credential_keys(&self) -> Vec<&'static [&'static str]> {
         let keys = self.credential_keys();
-        if self.azure.is_some() { vec![keys] } else { vec![&keys[..1], &keys[1..2]] }
+        if self.azure.is_some() || self.gcs.is_some() { vec![keys] } else { vec![&keys[..1], &keys[1..2]] }
     }
 
     fn bucket_url(&self) -> Option<String> {
         let azure = || self.azure.as_ref().map(|azure| format!("az://{}", azure.store.container));
-        self.s3.as_ref().map(|s3| format!("s3://{}", s3.store.bucket)).or_else(azure)
+        let gcs = || self.gcs.as_ref().map(|gcs| format!("gs://{}", gcs.store.bucket));
+        self.s3.as_ref().map(|s3| format!("s3://{}", s3.store.bucket)).or_else(azure).or_else(gcs)
     }
 }
 
@@ -150,6 +164,18 @@ pub struct AzureDestination {
     pub store: AzureStore,
 
     /// Folder in the container. Defaults to its root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "store::prefix")]
+    pub prefix: Option<String>,
+}
+
+/// A bucket of Google Cloud Storage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GcsDestination {
+    #[serde(flatten)]
+    pub store: GcsStore,
+
+    /// Folder in the bucket. Defaults to its root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "store::prefix")]
     pub prefix: Option<String>,

@@ -31,6 +31,7 @@ mod policy;
 mod quantity;
 mod recorded;
 mod recovery;
+mod recovery_point;
 mod reference;
 pub mod request;
 mod resources;
@@ -53,13 +54,14 @@ pub use backup::{
     ZkBackupStatus,
 };
 pub use bootstrap::{
-    ArchiveInAzure, ArchiveInS3, ArchiveOnClaim, Bootstrap, BootstrapRestore, Import, Restore, RestoredImage,
-    ServerClaim,
+    ArchiveInAzure, ArchiveInGcs, ArchiveInS3, ArchiveOnClaim, Bootstrap, BootstrapRestore, Import, Restore,
+    RestoredImage, ServerClaim,
 };
 pub use client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
 pub use crd::{crds, render};
 pub use destination::{
-    AzureDestination, ClaimDestination, Destination, ENCRYPTION_KEY, Encryption, S3Destination,
+    AzureDestination, ClaimDestination, Destination, ENCRYPTION_KEY, Encryption, GcsDestination,
+    S3Destination,
 };
 pub use duration::Duration;
 pub use ensemble::{
@@ -80,6 +82,7 @@ pub use recorded::RecordedSpec;
 pub use recovery::{
     Candidate, LogEnd, Recovered, RecoveryPhase, ZkRecovery, ZkRecoverySpec, ZkRecoveryStatus,
 };
+pub use recovery_point::{RebuildCheck, RebuildFinding, RecoveryPoint, RecoverySource, RecoveryState};
 pub use reference::reference;
 pub use resources::Resources;
 pub use restore::{
@@ -98,7 +101,7 @@ pub use status::{
     RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,
 };
 pub use storage::{Retention, RetentionPolicy, Storage};
-pub use store::{AzureStore, S3Store, STORE_CA_KEY, StoreAccess, virtual_host};
+pub use store::{AzureStore, GcsStore, S3Store, STORE_CA_KEY, StoreAccess, virtual_host};
 pub use tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
 pub use user::{Authentication, PasswordRef, ZkUser, ZkUserSpec, ZkUserStatus};
 

@@ -99,6 +99,6 @@ pub(crate) fn bucket_rule(is_on_claim: &str) -> Rule {
 
 /// The rule for an object with the fields of a [`crate::Restore`].
 pub(crate) fn checksum_rule() -> Rule {
-    Rule::new("!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256))")
+    Rule::new("!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))")
         .message("with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256")
 }

@@ -27,7 +27,7 @@ use crate::{Destination, Duration, EnsembleRef, Replayed, Restore, StoredArchive
         .message("overwrite and dryRun apply only to a subtree: set path. Without path, the whole tree is replaced"),
     validation = Rule::new(format!("!has(self.spec.path) || !(has(self.spec.safetyBackup) || {})", is_true("acceptDataLoss")))
         .message("safetyBackup and acceptDataLoss apply only to the whole tree: remove them, or remove path"),
-    validation = Rule::new(format!("has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.until) && !has(self.spec.s3) && !has(self.spec.azure) || has(self.spec.safetyBackup) || {} || {}", is_true("acceptDataLoss"), is_true("skipSafetyBackup")))
+    validation = Rule::new(format!("has(self.spec.path) || has(self.spec.backupRef) || has(self.spec.until) && !has(self.spec.s3) && !has(self.spec.azure) && !has(self.spec.gcs) || has(self.spec.safetyBackup) || {} || {}", is_true("acceptDataLoss"), is_true("skipSafetyBackup")))
         .message("the present data is backed up before it is replaced: set safetyBackup.destination, or skipSafetyBackup"),
     validation = Rule::new(format!("!{} || !(has(self.spec.path) || has(self.spec.safetyBackup))", is_true("skipSafetyBackup")))
         .message("skipSafetyBackup omits the backup before a restore of the whole tree: remove it, or remove path and safetyBackup"),
@@ -48,8 +48,8 @@ use crate::{Destination, Duration, EnsembleRef, Replayed, Restore, StoredArchive
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])")
-        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3 and azure, or only until"),
+    validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])")
+        .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and gcs, or only until"),
     validation = backup_name_rule(),
     validation = log_archive::bucket_rule("has(self.persistentVolumeClaim)"),
     validation = log_archive::checksum_rule(),
@@ -252,6 +252,7 @@ fn fixed_fields_are_unchanged() -> String {
         "persistentVolumeClaim",
         "s3",
         "azure",
+        "gcs",
         "encryption",
         "until",
         "path",

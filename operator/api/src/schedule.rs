@@ -33,7 +33,7 @@ pub(crate) const IS_CRON: &str = "schedule must have five fields, as in \"0 3 * 
     validation = Rule::new("!self.spec.immediate || oldSelf.spec.immediate || !has(self.status) || !has(self.status.settledTime)")
         .message("immediate is for new schedules, and this one has begun: create a ZkBackup to back up now"),
     validation = Rule::new("!has(self.spec.log) || !has(self.spec.template.destination.persistentVolumeClaim)")
-        .message("the log is only archived to buckets: set template.destination.s3 or azure, or remove log"),
+        .message("the log is only archived to buckets: set template.destination.s3, azure or gcs, or remove log"),
     validation = Rule::new("!has(self.spec.log) || has(self.spec.template.destination.encryption)")
         .message("the log holds passwords of sessions and deleted data, so it must be encrypted: set template.destination.encryption"),
     printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule"),
@@ -129,10 +129,12 @@ pub struct Verification {
 pub struct Survey {
     /// Time at which the Job was created.
     pub time: Time,
-    /// Digest of the destination and the ID of the ensemble. After a change, the destination is listed again.
+    /// Digest of the destination, its Secrets and the ID of the ensemble. After a change, the destination is listed again.
     pub revision: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<FoundBackups>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<crate::RebuildCheck>,
 }
 
 /// The backups at the destination. Absent if the listing has failed: the condition UnmanagedBackups then says why.

@@ -132,6 +132,9 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<LastBackup>,
 
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_point: Option<crate::RecoveryPoint>,
+
     /// The operation in progress. Only one runs at a time, and it is recorded here before it changes anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,

@@ -67,6 +67,23 @@ pub struct AzureStore {
     pub access: StoreAccess,
 }
 
+/// A bucket of Google Cloud Storage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct GcsStore {
+    /// Name of an existing bucket.
+    #[schemars(schema_with = "bucket")]
+    pub bucket: String,
+
+    /// URL of the service. Defaults to `https://storage.googleapis.com`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "endpoint")]
+    pub endpoint: Option<String>,
+
+    #[serde(flatten)]
+    pub access: StoreAccess,
+}
+
 /// The identity of the Jobs that use a bucket, the CA that they trust, and their proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
@@ -74,7 +91,7 @@ pub struct AzureStore {
     .message("set either credentialsSecretRef, or serviceAccountName for the pod's identity"))]
 pub struct StoreAccess {
     /// Secret with the keys. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. Azure:
-    /// AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY.
+    /// AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY. Google: GOOGLE_SERVICE_ACCOUNT_KEY.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_secret_ref: Option<SecretRef>,
 

@@ -24,7 +24,7 @@ use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Controller;
 use kube::runtime::reflector::ObjectRef;
-use zke_api::{NAME_LABEL, ZkRecovery, ZkRestore, ZkUser};
+use zke_api::{NAME_LABEL, ZkBackupSchedule, ZkRecovery, ZkRestore, ZkUser};
 
 use crate::ensemble::act::network_policies;
 use crate::ensemble::build::network_policy::OperatorPods;
@@ -81,6 +81,13 @@ fn controller(client: &Watches, namespace: Option<&str>, operator: OperatorPods)
             let restore = restore.0.ok()?;
             Some(ObjectRef::new(&restore.spec.ensemble_ref.name).within(&restore.namespace()?))
         })
+        .watches_stream(
+            watches::objects(client, namespace, ""),
+            |schedule: DeserializeGuard<ZkBackupSchedule>| {
+                let schedule = schedule.0.ok()?;
+                Some(ObjectRef::new(&schedule.spec.ensemble_ref.name).within(&schedule.namespace()?))
+            },
+        )
         .watches_stream(changes::<NetworkPolicy>(client, namespace, ""), move |policy| {
             let mut concerned = ensembles.state();
             concerned.retain(|ensemble| network_policies::concerns(&policy, ensemble.as_ref(), &operator));

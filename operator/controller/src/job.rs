@@ -7,6 +7,7 @@ pub mod archive;
 pub mod check;
 pub mod claims;
 pub mod destination;
+mod eviction;
 pub mod finding;
 pub mod memory;
 pub mod objects;

@@ -7,6 +7,7 @@ pub mod metadata;
 pub mod names;
 pub mod ownership;
 pub mod pod_ids;
+pub mod rebuild;
 pub mod restores;
 pub mod update_policy;
 pub mod when_deleted;

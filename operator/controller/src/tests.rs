@@ -1,7 +1,7 @@
 //! Tests that concern the whole operator, and the parser for the manifests of all tests.
 
 mod argo_cd;
-mod fields;
+pub mod fields;
 mod released;
 
 /// Parses a manifest by way of JSON, as Kubernetes does. A YAML parser for each type would take long to compile.

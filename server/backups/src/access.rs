@@ -30,7 +30,7 @@ impl Access {
         let in_path = path.split('/').filter(|name| *name == bucket).count();
         let is_named = match url.service {
             Service::S3 if self.variable("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") == Some("true") => in_path > 0,
-            Service::S3 => in_path > 0 || host.starts_with(&format!("{bucket}.")),
+            Service::S3 | Service::Gcs => in_path > 0 || host.starts_with(&format!("{bucket}.")),
             // The path of an emulator begins with the account.
             Service::Azure => {
                 in_path > usize::from(self.variable("AZURE_STORAGE_ACCOUNT_NAME") == Some(bucket))
@@ -47,6 +47,7 @@ impl Access {
         let names: &[&str] = match service {
             Service::S3 => &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"],
             Service::Azure => &["AZURE_STORAGE_ENDPOINT"],
+            Service::Gcs => &["GOOGLE_BASE_URL"],
         };
         let (_, rest) = names.iter().find_map(|name| self.variable(name))?.split_once("://")?;
         Some(rest.split_once('/').unwrap_or((rest, "")))
@@ -60,7 +61,7 @@ impl Access {
 // No doc comment: clap would show it as the description of the command.
 #[derive(Debug, Clone, Default, Args)]
 pub struct StoreArgs {
-    /// The private CA of the object store, in PEM format. The keys of the store come from AWS_* or AZURE_* variables
+    /// The private CA of the object store, in PEM format. The keys of the store come from AWS_*, AZURE_* or GOOGLE_* variables
     #[arg(long, value_name = "FILE", env = "ZKE_STORE_CA_FILE")]
     pub store_ca_file: Option<PathBuf>,
     /// The keys of encrypted backups, as age-keygen writes them
@@ -78,7 +79,9 @@ impl StoreArgs {
         let variables = env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .filter(|(name, _)| {
-                ["AWS_", "AZURE_", "ZKE_STORE_"].iter().any(|prefix| name.starts_with(prefix))
+                ["AWS_", "AZURE_", "GOOGLE_", "GCE_", "ZKE_STORE_"]
+                    .iter()
+                    .any(|prefix| name.starts_with(prefix))
             });
         Ok(Access {
             variables: variables.collect(),

@@ -22,7 +22,7 @@ pub enum Location {
     Url(Url),
 }
 
-/// An object or a prefix in a bucket: `s3://BUCKET/KEY` or `az://CONTAINER/KEY`.
+/// An object or a prefix in a bucket: `s3://BUCKET/KEY`, `gs://BUCKET/KEY` or `az://CONTAINER/KEY`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Url {
     pub service: Service,
@@ -35,6 +35,7 @@ pub struct Url {
 pub enum Service {
     S3,
     Azure,
+    Gcs,
 }
 
 impl Url {
@@ -61,7 +62,8 @@ impl FromStr for Url {
         let (service, rest) = match text.split_once("://") {
             Some(("s3", rest)) => (Service::S3, rest),
             Some(("az", rest)) => (Service::Azure, rest),
-            _ => return Err(invalid("use s3://BUCKET/PATH or az://CONTAINER/PATH")),
+            Some(("gs", rest)) => (Service::Gcs, rest),
+            _ => return Err(invalid("use s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH")),
         };
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
         if !bucket.starts_with(char::is_alphanumeric)
@@ -81,6 +83,7 @@ impl fmt::Display for Url {
         let scheme = match self.service {
             Service::S3 => "s3",
             Service::Azure => "az",
+            Service::Gcs => "gs",
         };
         let slash = if self.key.is_empty() { "" } else { "/" };
         write!(out, "{scheme}://{}{slash}{}", self.bucket, self.key)
@@ -105,7 +108,9 @@ impl FromStr for Location {
         match text.split_once("://") {
             Some((scheme, _)) if !scheme.contains('/') => text.parse().map(Location::Url),
             // A mistyped URL must not become a local folder.
-            _ if text.starts_with("s3:") || text.starts_with("az:") => text.parse().map(Location::Url),
+            _ if ["s3:", "az:", "gs:/"].iter().any(|scheme| text.starts_with(scheme)) => {
+                text.parse().map(Location::Url)
+            }
             _ => Ok(Location::File(text.into())),
         }
     }
@@ -173,7 +178,7 @@ mod tests {
             assert_eq!(path.parse(), Ok(Location::File(path.into())));
         }
         for bad in [
-            "gs://b/x",
+            "gcs://b/x",
             "s3:/b",
             "https://host/b",
             "s3://",

@@ -140,6 +140,18 @@ impl<'a> Past<'a> {
         }
     }
 
+    /// Checks that the keys open a backup and the last chunk of a plan. It reads only the beginning of the backup.
+    pub fn probe(&self, plan: &Plan) -> Result<(), Error> {
+        let mut outcomes = plan.ways.iter().map(|way| {
+            Archive::open(&self.destination.join(&way.base.path), &self.access)?;
+            let Some(log) = &way.log else { return Ok(()) };
+            self.store
+                .load_each(log.ensemble, Vec::from_iter(log.chunks.last().copied()))
+                .try_for_each(|chunk| chunk.map(drop))
+        });
+        outcomes.next().unwrap_or(Ok(())).or_else(|first| outcomes.find(Result::is_ok).unwrap_or(Err(first)))
+    }
+
     /// Calls `read` with the tree of the plan's moment, and returns its result after the check.
     ///
     /// If a backup is unusable, the replay begins again with the one before it. `read` must therefore publish nothing.

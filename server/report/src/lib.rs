@@ -13,7 +13,7 @@ use serde_json::json;
 pub use self::artifact::{Artifact, Replayed};
 pub use self::reason::Reason;
 pub use self::subtree::Subtree;
-pub use self::survey::{Period, Survey};
+pub use self::survey::{Period, Prospect, Rebuild, Survey};
 
 /// Maximum size of a report. Kubernetes truncates a container's termination message at 4096 bytes.
 const BYTES_MAX: usize = 4_000;
@@ -77,6 +77,9 @@ pub struct Latest {
     pub found: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_ms: Option<i64>,
+    /// The end of the archived log, if that has later entries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_until_ms: Option<i64>,
 }
 
 /// The moment that a replay has reached.

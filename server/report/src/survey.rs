@@ -16,6 +16,35 @@ pub struct Survey {
     /// The newest periods of the log archive, the oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub periods: Vec<Period>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<Rebuild>,
+}
+
+/// What a new ensemble would get from the destination.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rebuild {
+    /// With the latest backup alone.
+    pub backup: Prospect,
+    /// With the archived log up to its end.
+    pub log: Prospect,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Prospect {
+    NoBackup,
+    Fails {
+        reason: String,
+        message: String,
+    },
+    /// `path` is the backup, and `chain` the part of the log with which the replay ends.
+    Restores {
+        path: String,
+        chain: Option<String>,
+        time_ms: i64,
+        zxid: String,
+    },
 }
 
 /// A part of the archived log that can be restored.
@@ -34,9 +63,10 @@ pub struct Period {
 }
 
 impl Survey {
-    /// Removes the least important path, or else the oldest period, to shorten a report. False if there is neither.
+    /// Removes the least important path, or else the oldest period, to shorten a report. False if nothing is left.
     pub(crate) fn shorten(&mut self) -> bool {
         self.newest_unmanaged.pop().or_else(|| self.newest_earlier.take()).is_some()
             || (!self.periods.is_empty()).then(|| self.periods.remove(0)).is_some()
+            || self.rebuild.take().is_some()
     }
 }

@@ -509,7 +509,8 @@ impl Admin for Service {
         request: Request<api::ReadLogRequest>,
     ) -> Result<Response<api::ReadLogResponse>, Status> {
         let member = self.member(&request, Method::ReadLog)?;
-        log_archive::read(member, request.into_inner()).await.map(Response::new)
+        let is_stopping = self.front(&request, Method::ReadLog)?.daemon.last_writes.awaited_index().is_some();
+        log_archive::read(member, is_stopping, request.into_inner()).await.map(Response::new)
     }
 
     async fn report_log_archive(
@@ -517,8 +518,8 @@ impl Admin for Service {
         request: Request<api::LogArchive>,
     ) -> Result<Response<api::ReportLogArchiveResponse>, Status> {
         let front = self.front(&request, Method::ReportLogArchive)?;
-        log_archive::report(&front.daemon, request.into_inner());
-        Ok(Response::new(api::ReportLogArchiveResponse {}))
+        let awaited_index = log_archive::report(&front.daemon, request.into_inner());
+        Ok(Response::new(api::ReportLogArchiveResponse { awaited_index }))
     }
 
     async fn restore(

@@ -4,6 +4,7 @@ pub(crate) mod briefing;
 pub mod cached_stats;
 pub(crate) mod history_note;
 pub(crate) mod insight;
+mod last_writes;
 mod log_archive;
 pub(crate) mod recent;
 
@@ -25,6 +26,7 @@ use zke_tree::Term;
 
 use self::cached_stats::CachedStats;
 use self::insight::Insight;
+use self::last_writes::LastWrites;
 use self::log_archive::LastReport;
 use crate::access::Access;
 use crate::config::{Config, Listen, Live};
@@ -55,6 +57,7 @@ pub struct Daemon {
     pub findings: CachedStats,
     pub(crate) insight: Insight,
     pub(crate) log_archive: Mutex<LastReport>,
+    pub(crate) last_writes: LastWrites,
     /// Notified when an administrator asks for a restart.
     pub(crate) restart: Notify,
     /// ZooKeeper's trace mask: kept and shown for tools that set it. `RUST_LOG` selects what is logged here.
@@ -91,6 +94,7 @@ impl Daemon {
             findings: CachedStats::default(),
             insight: Insight::default(),
             log_archive: Mutex::default(),
+            last_writes: LastWrites::default(),
             restart: Notify::new(),
             trace_mask: AtomicI64::new(TRACE_MASK),
             leading: Mutex::default(),

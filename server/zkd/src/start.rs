@@ -232,6 +232,7 @@ async fn serve(
     let mut reset = None;
     let outcome = tokio::select! {
         () = signalled.cancelled() => {
+            daemon.announce_stop();
             leave(&member, clients).await;
             Ok(StopReason::Stopped)
         }
@@ -256,6 +257,7 @@ async fn serve(
     while let Some(ended) = accepting.join_next().await {
         ended.context("serving clients failed")?;
     }
+    daemon.wait_until_archived().await;
     noting.abort();
     let stopping = async {
         member.shutdown().await;

@@ -73,11 +73,21 @@ impl Store {
 
     /// Starts SeaweedFS with S3 at this address of the machine. Its other servers listen on loopback.
     pub fn s3_on(ip: Ipv4Addr) -> Result<Store> {
+        Store::seaweedfs(ip, "")
+    }
+
+    /// Starts SeaweedFS on loopback, and lets it also accept requests without a signature.
+    pub fn open_s3() -> Result<Store> {
+        Store::seaweedfs(Ipv4Addr::LOCALHOST, r#", {"name": "anonymous", "actions": ["Admin"]}"#)
+    }
+
+    fn seaweedfs(ip: Ipv4Addr, further_users: &str) -> Result<Store> {
         let weed = SEAWEEDFS.program(&Progress::default())?;
         let folder = TempDir::new()?;
         let keys = format!(r#"[{{"accessKey": "{ACCESS_KEY}", "secretKey": "{SECRET_KEY}"}}]"#);
-        let users =
-            format!(r#"{{"identities": [{{"name": "test", "credentials": {keys}, "actions": ["Admin"]}}]}}"#);
+        let users = format!(
+            r#"{{"identities": [{{"name": "test", "credentials": {keys}, "actions": ["Admin"]}}{further_users}]}}"#
+        );
         fs::write(folder.path().join("users.json"), users)?;
         let mut weed = Program::from(attached())
             .arg(weed)

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use zke_admin::follow::FollowStatus;
+use zke_api::{RecoveryPoint, RecoveryState};
 
 use crate::output::{BAD, DOUBTFUL, GOOD, PLAIN, age, bytes, cell, counted, paint, paragraphs, table};
 
@@ -17,6 +18,11 @@ pub struct Overview {
     pub sessions: Option<u64>,
     pub zxid: Option<String>,
     pub last_backup: Option<String>,
+    /// The recovery point as a sentence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_point: Option<RecoveryPoint>,
     pub operator: Option<Operator>,
     pub note: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -163,10 +169,16 @@ impl Overview {
             self.data_bytes.map(bytes),
             self.zxid.as_ref().map(|zxid| format!("zxid {zxid}")),
         ];
+        let rebuild = match self.recovery_point.as_ref().map(|point| point.state) {
+            Some(RecoveryState::Failing) => BAD,
+            Some(RecoveryState::Unknown) => DOUBTFUL,
+            _ => PLAIN,
+        };
         let mut lines = vec![
             (PLAIN, "Data", data.into_iter().flatten().reduce(|all, next| format!("{all}, {next}"))),
             (PLAIN, "Sessions", self.sessions.map(|count| count.to_string())),
             (PLAIN, "Backup", self.last_backup.clone()),
+            (rebuild, "Rebuild", self.rebuild.clone()),
         ];
         if let Some(follow) = &self.follow {
             let lag = follow.lag_ms.map(|ms| format!(", lag {ms} ms")).unwrap_or_default();

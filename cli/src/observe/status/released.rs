@@ -22,6 +22,8 @@ fn released_optional_fields_of_the_status_keep_their_types() -> anyhow::Result<(
         sessions: set(),
         zxid: set(),
         last_backup: set(),
+        rebuild: set(),
+        recovery_point: None,
         operator: Some(Operator { operation: set(), doing, waiting_for: set(), needs_help: set(), warnings }),
         note: set(),
         follow: Some(FollowStatus {

@@ -136,3 +136,22 @@ fn a_refused_secret_and_the_placement_are_reported_although_the_ensemble_is_read
     let shown = operator(KubernetesStatus { status: &status, is_current: true }, Timestamp::UNIX_EPOCH);
     assert_eq!(shown.warnings, [condition::ACCESS_READY, condition::MAJORITY_COLOCATED]);
 }
+
+#[test]
+fn the_recovery_point_is_shown_and_failing_backups_are_something_to_do() {
+    let denied = "ZkBackupSchedule nightly does not archive the log: AccessDenied";
+    for (mut point, sentence, is_idle) in [
+        (json!({"state": "Known", "time": EARLIER}), "a rebuild would lose the last 42s", true),
+        (json!({"state": "Unknown"}), "unknown: the cause", true),
+        (json!({"state": "Failing", "warnings": [denied]}), "a rebuild would fail: the cause", false),
+    ] {
+        let mut status = reported(None);
+        (point["message"], point["observedTime"]) = (json!("the cause"), json!(EARLIER));
+        status["recoveryPoint"] = point;
+        let reported = KubernetesStatus { status: &from_value(status).unwrap(), is_current: true };
+        let overview = compose(None, &members(0), Some(reported), "2026-01-01T03:00:00Z".parse().unwrap());
+        let text = overview.text();
+        assert!(text.contains(sentence) && matches!(overview.health, Health::Healthy), "{text}");
+        assert_eq!([text.contains("nothing to do"), !text.contains(denied)], [is_idle; 2], "{text}");
+    }
+}

@@ -17,8 +17,8 @@ const REMOVED_MAX: usize = 1_000;
 /// The maximum size of the names on a claim: half of what Kubernetes allows for all annotations of an object.
 const KNOWN_MAX_BYTES: usize = 128 << 10;
 
-/// The content of the members' Secret. The certificates are kept when TLS is disabled, because a member with the
-/// previous configuration may still restart.
+/// The content of the members' Secret. After TLS is disabled, the certificates are kept until the update has finished,
+/// because a member with the previous configuration may still restart.
 #[derive(Clone, Default, PartialEq)]
 pub struct Files {
     pub users: UsersFile,

@@ -11,6 +11,7 @@ pub mod leadership;
 pub mod placement;
 pub mod pod_state;
 pub mod policies;
+pub mod rebuild;
 mod recoveries;
 mod volumes;
 
@@ -66,6 +67,8 @@ pub struct Observation {
     pub in_place: InPlace,
     /// The backups of this ensemble, including failed ones. `None` until they are known.
     pub backups: Option<Vec<ZkBackup>>,
+    /// `None` if it is not known.
+    pub rebuild: Option<rebuild::Rebuild>,
     /// The ordinal of the leader, and its answer.
     pub leader: Option<(u32, LeaderStatusResponse)>,
     pub volumes: Volumes,
@@ -137,7 +140,9 @@ impl Observation {
         let seed = ensemble.status.operation.as_ref().and_then(|operation| operation.seed_member_id.as_ref());
         let seed = seed.and_then(|seed| seed.parse().ok());
         let target = pods.get(&0).map(|pod| restore::target(pod, claims.get(&0)));
-        let (restoration, warnings, (members, answers)) = tokio::join!(
+        let backups = backups.of(ensemble);
+        let (rebuild, restoration, warnings, (members, answers)) = tokio::join!(
+            Box::pin(rebuild::Rebuild::read(client, ensemble, backups.as_deref())),
             Box::pin(Restoration::read(client, ensemble, seed, target)),
             Warnings::read(client, namespace, stateful_set.as_ref(), &pods, &claims),
             ask_members(ensemble, identity, &pods, silences),
@@ -148,7 +153,6 @@ impl Observation {
             chosen.and_then(|(ordinal, _)| Some(restore::target(pods.get(ordinal)?, claims.get(ordinal))));
         // The leader is asked later, so its view is newer than the result of the safety backup.
         let in_place = Box::pin(InPlace::read(client, ensemble, target)).await?;
-        let backups = backups.of(ensemble);
         let silent = silences.iter().map(|(ordinal, silence)| (*ordinal, silence.cause.clone())).collect();
         let mut observation = Self {
             stateful_set,
@@ -165,6 +169,7 @@ impl Observation {
             restoration,
             in_place,
             backups,
+            rebuild,
             leader: None,
             volumes: Volumes::default(),
             placement: None,

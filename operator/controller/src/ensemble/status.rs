@@ -11,6 +11,8 @@ mod members;
 pub mod metrics;
 mod origin;
 mod placement;
+mod rebuild_risk;
+pub mod recovery_point;
 mod restores;
 pub mod second_operator;
 pub mod settings;
@@ -101,6 +103,10 @@ pub fn next(
     if let Some(backups) = &observation.backups {
         report_backups(&mut status, backups, now);
     }
+    if let Some(rebuild) = &observation.rebuild {
+        status.recovery_point = recovery_point::next(ensemble, observation, rebuild, now);
+        rebuild_risk::report(&mut status, ensemble, &rebuild.schedules, now);
+    }
     if let Some(placement) = &observation.placement {
         placement::report_placement(&mut status, ensemble, placement, now);
     }
@@ -137,10 +143,12 @@ pub fn has_relevant_change(now: &ZkEnsembleStatus, next: &ZkEnsembleStatus) -> b
         let mut status = status.clone();
         status.commit_index = None;
         status.last_zxid = None;
+        status.recovery_point = None;
         status.members.iter_mut().for_each(|member| member.lag_entries = None);
         status
     };
     still(now) != still(next)
+        || recovery_point::is_due(now.recovery_point.as_ref(), next.recovery_point.as_ref())
 }
 
 /// Whether the observation may be wrong because of a single missed answer: the ensemble was Ready, and the silent

@@ -42,10 +42,14 @@ pub fn attach(pod: &mut PodSpec, destination: &Destination, mount: Mount) {
     if let Some(access) = destination.access() {
         attach_bucket(pod, destination, access);
     }
-    if let Some(encryption) = &destination.encryption {
-        let file = mount_key(pod, "backup-key", &encryption.secret_ref, ENCRYPTION_KEY);
+    if let Some(file) = mount_age_key(pod, destination) {
         add_flag(pod, "--backup-key-file", file);
     }
+}
+
+/// Mounts the age key of a destination, and returns its path.
+pub fn mount_age_key(pod: &mut PodSpec, destination: &Destination) -> Option<String> {
+    Some(mount_key(pod, "backup-key", &destination.encryption.as_ref()?.secret_ref, ENCRYPTION_KEY))
 }
 
 /// Sets the ServiceAccount, if the destination names one.

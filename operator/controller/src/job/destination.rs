@@ -1,6 +1,7 @@
 //! Checks that the objects which a destination names exist. Without them, the pod of a Job would wait until its deadline.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, ServiceAccount};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Client};
 use zke_api::{Destination, ENCRYPTION_KEY, STORE_CA_KEY, SecretRef};
 
@@ -24,13 +25,29 @@ pub async fn missing(
     Ok(keys_revision(client, namespace, destination).await?.err())
 }
 
-/// Returns a text that changes with the Secrets and the ServiceAccount, or the first of them that is missing.
+/// The state of the Secrets and the ServiceAccount of a destination.
+pub struct Keys {
+    /// A text that changes with each of them.
+    pub revision: String,
+    /// The last change of a Secret.
+    pub changed: Option<Time>,
+}
+
+/// Returns [`Keys::revision`], or the first object that is missing.
 pub async fn keys_revision(
     client: &Client,
     namespace: &str,
     destination: &Destination,
 ) -> Result<Result<String, JobFailure>, Error> {
-    let mut versions = Vec::new();
+    Ok(keys(client, namespace, destination).await?.map(|keys| keys.revision))
+}
+
+pub async fn keys(
+    client: &Client,
+    namespace: &str,
+    destination: &Destination,
+) -> Result<Result<Keys, JobFailure>, Error> {
+    let (mut versions, mut changed) = (Vec::new(), None);
     if let Some(name) = destination.access().and_then(|access| access.service_account_name.as_ref()) {
         let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
         let account = accounts.get_opt(name).await.map_err(Error::kubernetes("reading a ServiceAccount"))?;
@@ -53,8 +70,10 @@ pub async fn keys_revision(
             return lacking(format!("Secret {name} has no value for the key {}", keys.join(" or ")));
         }
         versions.extend(secret.metadata.resource_version);
+        let writes = secret.metadata.managed_fields.into_iter().flatten().filter_map(|write| write.time);
+        changed = changed.max(writes.chain(secret.metadata.creation_timestamp).max());
     }
-    Ok(Ok(versions.join(",")))
+    Ok(Ok(Keys { revision: versions.join(","), changed }))
 }
 
 /// Returns each Secret with groups of keys. It must have one key of each group.

@@ -8,7 +8,7 @@ use kube::{Api, Client, ResourceExt};
 use zke_api::{NAME_LABEL, Restore, StoredArchive, ZkBackup, ZkEnsemble};
 
 use crate::error::Error;
-use crate::job::CONTAINER;
+use crate::job::{CONTAINER, eviction};
 use crate::kubernetes::apply::post_params;
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
@@ -47,6 +47,14 @@ pub async fn running_members(client: &Client, ensemble: &Ensemble) -> Result<Vec
     pages::list(&api, &labelled, is_member).await.map_err(Error::kubernetes("listing the pods"))
 }
 
+/// Whether a member of this ensemble still runs. The ZkEnsemble may be deleted already.
+pub async fn has_running_member(client: &Client, namespace: &str, ensemble: &str) -> Result<bool, Error> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let labelled = ListParams::default().labels(&format!("{NAME_LABEL}={ensemble}"));
+    let runs = |pod: &Pod| pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running");
+    Ok(!pages::list(&api, &labelled, runs).await.map_err(Error::kubernetes("listing the pods"))?.is_empty())
+}
+
 /// The ensemble, unless it is being deleted.
 pub async fn ensemble(client: &Client, namespace: &str, name: &str) -> Result<Option<Ensemble>, Error> {
     let ensembles: Api<ZkEnsemble> = Api::namespaced(client.clone(), namespace);
@@ -74,7 +82,7 @@ pub async fn named_backup(
 pub async fn create(client: &Client, job: &Job) -> Result<Job, Error> {
     let jobs: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
     let name = job.name_any();
-    let stored = match jobs.create(&post_params(), job).await {
+    let stored = match jobs.create(&post_params(), &eviction::protected(job)).await {
         Err(kube::Error::Api(status)) if status.is_already_exists() => jobs.get(&name).await,
         created => created,
     };

@@ -187,6 +187,11 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
             format!("the server's image has no command zkd {command}: use a newer version of the ensemble");
         return Some(JobFailure::of(Reason::ImageTooOld, message));
     }
+    if refused_word(terminated, "invalid value").is_some_and(|value| value.starts_with("gs://")) {
+        let message =
+            "the server's image cannot use Google Cloud Storage: use version 0.4.0 or later of the ensemble";
+        return Some(JobFailure::of(Reason::ImageTooOld, message));
+    }
     let code = terminated.exit_code;
     let reason = match terminated.reason.as_deref() {
         None | Some("Error" | "Completed") => "PodDied",

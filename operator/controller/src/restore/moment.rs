@@ -73,7 +73,7 @@ async fn of_schedule(client: &Client, restore: &ZkRestore, ensemble: &Ensemble) 
     let (namespace, name) = (&ensemble.names.namespace, &ensemble.names.name);
     let schedule = schedules::with_log(client, namespace, name).await?.ok_or_else(|| {
         let message = format!(
-            "no ZkBackupSchedule of {name} has spec.log. If the log was archived earlier, name a backup of that time with backupRef, s3 or azure"
+            "no ZkBackupSchedule of {name} has spec.log. If the log was archived earlier, name a backup of that time with backupRef, s3, azure or gcs"
         );
         failed(&job_failure("NoLogArchive", message))
     })?;

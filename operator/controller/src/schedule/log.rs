@@ -25,15 +25,14 @@ use crate::job::outcome::{JobFailure, job_failure, valid_reason};
 use crate::job::{objects, schedules};
 use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
+use crate::model::rebuild::{HIBERNATES, SUSPENDED};
 use crate::text::shortened;
 
 pub use report::{archived_until, pause};
 
-const SUSPENDED: &str = "Suspended";
-const HIBERNATES: &str = "EnsembleHibernates";
-const NEEDS_BACKUP: &str = "WaitingForBackup";
-/// The reasons of a false condition LogArchived that deserve no warning.
-pub const EXPECTED: [&str; 3] = [SUSPENDED, HIBERNATES, NEEDS_BACKUP];
+/// The time for which a pod with a cloud identity is denied access before it is replaced. EKS gives a pod its identity only at
+/// its creation, so a role that was associated later needs a new pod.
+const DENIED_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// The age at which a report no longer shows that the archiver runs. It reports every two seconds.
 const REPORT_AGE_MAX_MS: u64 = 60_000;
 /// The pause between two observations. The archiver stores a chunk this often.
@@ -53,6 +52,8 @@ pub enum State {
     Refused(JobFailure),
     /// No archiver runs, or its state is unknown.
     Stopped(JobFailure),
+    /// The ensemble hibernates, and its members have ended. The archive does not change any more.
+    Hibernated,
     /// The archiver has stored nothing for the present ensemble id. This may name an obstacle.
     Starting(Option<JobFailure>),
     Running {
@@ -113,15 +114,21 @@ async fn step(client: &Client, schedule: &ZkBackupSchedule, now: Timestamp) -> R
         _ => {}
     }
     let name = &spec.ensemble_ref.name;
+    // Stopping members wait until their last writes are archived.
+    let stop_last = async |ending, ended| match objects::has_running_member(client, &namespace, name).await? {
+        true => Ok(ending),
+        false => stop(ended).await,
+    };
     let Some(ensemble) = objects::ensemble(client, &namespace, name).await? else {
-        return stop(stopped("EnsembleMissing", &format!("there is no ZkEnsemble {name}"))).await;
+        let missing = || stopped("EnsembleMissing", &format!("there is no ZkEnsemble {name}"));
+        return stop_last(missing(), missing()).await;
     };
     if let Some(refusal) = refusal(client, schedule, &ensemble).await? {
         return stop(State::Refused(refusal)).await;
     }
     if ensemble.spec.hibernate && !condition::is_true(&ensemble.status.conditions, condition::AVAILABLE) {
-        return stop(stopped(HIBERNATES, "the ensemble hibernates: the archive continues when it wakes"))
-            .await;
+        let ending = stopped(HIBERNATES, "the ensemble hibernates: the archiver stores its last writes");
+        return stop_last(ending, State::Hibernated).await;
     }
     // The condition is written before the archiver is created, because it is the reminder to delete it.
     if !ensemble.is_initialized() || verdict(schedule).is_none() {
@@ -136,6 +143,14 @@ async fn step(client: &Client, schedule: &ZkBackupSchedule, now: Timestamp) -> R
         return Ok(stopped("EnsembleNotAvailable", "waiting until the ensemble has a leader"));
     };
     let deployment = archiver::apply(client, schedule, &ensemble, image, revision).await?;
+    let has_identity = spec.template.destination.access().is_some_and(|it| it.service_account_name.is_some());
+    let is_denied = |known: &Condition| {
+        Reason::parse(&known.reason) == Reason::AccessDenied
+            && known.last_transition_time.0 < now - DENIED_MAX
+    };
+    if has_identity && verdict(schedule).is_some_and(is_denied) {
+        archiver::replace_pods(client, &deployment, now - DENIED_MAX).await?;
+    }
     let obstacle = archiver::obstacle(client, &deployment).await?;
     Ok(match newest_report(client, &ensemble, spec.template.destination.url()).await? {
         Some(report) => of_report(schedule, report, obstacle, now),
@@ -227,7 +242,7 @@ fn recorded(schedule: &ZkBackupSchedule) -> Option<&LogStatus> {
 }
 
 /// Returns the condition LogArchived.
-fn verdict(schedule: &ZkBackupSchedule) -> Option<&Condition> {
+pub fn verdict(schedule: &ZkBackupSchedule) -> Option<&Condition> {
     schedule.status.as_ref()?.conditions.iter().find(|known| known.type_ == LOG_ARCHIVED)
 }
 

@@ -9,8 +9,8 @@ use kube::{Api, Client, ResourceExt};
 use serde::Deserialize as _;
 use zke_api::safety::Archive;
 use zke_api::{
-    ARTIFACT_FINALIZER, BackupPhase, ExtraMetadata, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble,
-    ZkEnsembleStatus, condition,
+    ARTIFACT_FINALIZER, BackupPhase, Destination, ExtraMetadata, SCHEDULE_LABEL, ZkBackup, ZkBackupSchedule,
+    ZkEnsemble, ZkEnsembleStatus, condition,
 };
 use zke_plan::removal::REMOVAL_LIMIT_S;
 use zke_plan::retention::{Outcome, ScheduledBackup};
@@ -21,6 +21,7 @@ use crate::error::Error;
 use crate::job::outcome::{JobFailure, job_failure};
 use crate::job::{destination, restores};
 use crate::kubernetes::{finalizers, pages};
+use crate::model::rebuild;
 use crate::schedule::log;
 use crate::schedule::ownership::{follows_template, is_linked, is_own};
 
@@ -44,6 +45,8 @@ pub struct Observation {
     pub ensemble: ZkEnsembleStatus,
     /// The time at which a ZkRestore last changed a subtree of the ensemble.
     pub subtree_restored: Option<jiff::Timestamp>,
+    /// The destination as a rebuild would use it, with its [`rebuild::revision`]. `None` if a Secret is missing.
+    pub rebuild: Option<(Destination, String)>,
     /// The archiver. The reconciler sets this after its step.
     pub log: log::State,
 }
@@ -98,7 +101,14 @@ impl Observation {
                 format!("there is no ZkEnsemble {}", schedule.spec.ensemble_ref.name),
             ))
         };
+        let own = &schedule.spec.template.destination;
+        let named = spec.and_then(|spec| {
+            Destination::deserialize(&spec["bootstrap"]["restore"]["latest"]["destination"]).ok()
+        });
+        let tried = named.filter(|named| rebuild::is_same_access(named, own)).unwrap_or_else(|| own.clone());
+        let keys = destination::keys_revision(client, &namespace, &tried).await?.ok();
         Ok(Self {
+            rebuild: keys.map(|keys| (tried.clone(), rebuild::revision(&tried, &keys))),
             backups,
             others,
             referenced,

@@ -14,8 +14,9 @@ use zke_plan::schedule::ScheduleAction;
 use crate::error::Error;
 use crate::job::outcome::job_failure;
 use crate::kubernetes::events::event;
+use crate::model::rebuild::LOG_PAUSES;
 use crate::schedule::observe::Observation;
-use crate::schedule::{log, rules};
+use crate::schedule::rules;
 
 /// Returns the status after the action `turn` was carried out. `next` is the next scheduled time.
 pub fn next(
@@ -132,7 +133,7 @@ pub fn events_for_change(before: &ZkBackupScheduleStatus, after: &ZkBackupSchedu
                 let good = [condition::READY, condition::VERIFIED, condition::LOG_ARCHIVED].contains(&type_)
                     && new.status != "False"
                     || type_ == condition::UNMANAGED_BACKUPS
-                    || log::EXPECTED.contains(&&*new.reason);
+                    || LOG_PAUSES.contains(&&*new.reason);
                 let type_of_event = if good { EventType::Normal } else { EventType::Warning };
                 news.push(event(type_of_event, &new.reason, new.message));
             }
@@ -247,6 +248,7 @@ status:
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            rebuild: None,
             log: Default::default(),
         }
     }

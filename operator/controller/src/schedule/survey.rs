@@ -1,8 +1,9 @@
-//! A Job lists the destination of a schedule, to find the backups that the schedule does not manage, and the periods
-//! that can be restored.
+//! A Job lists the destination of a schedule, to find the backups that the schedule does not manage, the periods
+//! that can be restored, and what a rebuild would get.
 //!
 //! A schedule has at most one such Job. It changes nothing, and is deleted after its result is in the status.
 
+mod rebuild;
 mod report;
 
 use std::collections::BTreeMap;
@@ -72,7 +73,12 @@ impl State {
             if !is_due || error.kind() == Kind::Temporary {
                 return Self::Idle;
             }
-            let survey = Survey { time: Time(now), revision: revision(schedule, observation), found: None };
+            let survey = Survey {
+                time: Time(now),
+                revision: revision(schedule, observation),
+                found: None,
+                rebuild: None,
+            };
             Self::Ended(survey, Err(job_failure(error.reason(), error.chain())))
         })
     }
@@ -96,10 +102,15 @@ async fn step(
 ) -> Result<State, Error> {
     let (namespace, revision) = (schedule.namespace().unwrap_or_default(), revision(schedule, observation));
     if let Some(job) = objects::job(client, &namespace, &job_name(schedule)).await? {
-        let survey = Survey { time: job.creation_timestamp().unwrap_or(Time(now)), revision, found: None };
+        let survey = Survey {
+            time: job.creation_timestamp().unwrap_or(Time(now)),
+            revision,
+            found: None,
+            rebuild: None,
+        };
         let is_read = last(schedule).is_some_and(|last| last.time == survey.time);
         if !is_read && job.annotations().get(REVISION_ANNOTATION) == Some(&survey.revision) {
-            return observe(client, &job, survey, now).await;
+            return observe(client, &job, survey, observation, now).await;
         }
         objects::delete(client, &job, PropagationPolicy::Background).await?;
         return Ok(if is_due { State::Running } else { State::Idle });
@@ -128,7 +139,9 @@ fn is_due(
     now: Timestamp,
 ) -> bool {
     let has_begun = condition::is_true(&observation.ensemble.conditions, condition::INITIALIZED);
-    let is_stopped = schedule.spec.suspend || observation.hibernates || observation.missing.is_some();
+    let is_stopped = schedule.spec.suspend
+        || observation.hibernates && !has_ended(observation)
+        || observation.missing.is_some();
     if !has_begun || observation.log.is_awaited(schedule, now) || is_stopped || observation.active().is_some()
     {
         return false;
@@ -136,6 +149,15 @@ fn is_due(
     let Some(last) = last(schedule).filter(|last| last.revision == revision(schedule, observation)) else {
         return true;
     };
+    if observation.hibernates {
+        return false;
+    }
+    let archived = log::verdict(schedule).filter(|known| known.status == "True");
+    if last.found.is_none() && archived.is_some_and(|known| known.last_transition_time.0 > last.time.0) {
+        return true;
+    }
+    // A backup that a person has made can be the latest too.
+    let any_success = observation.ensemble.backup.as_ref().map(|backup| &backup.last_success_time);
     let success = observation.newest_success().and_then(|backup| backup.status.as_ref()?.start_time.as_ref());
     let removes = !expired.is_empty()
         || observation.others.iter().any(|backup| backup.metadata.deletion_timestamp.is_some());
@@ -147,14 +169,26 @@ fn is_due(
     let interval =
         base.map_or(interval, |start| (now.duration_since(start.0) / 2).clamp(UNTIL_LISTED, interval));
     now.duration_since(last.time.0).abs() >= interval
-        || !removes && success.is_some_and(|start| start.0 > last.time.0)
+        || !removes && success.max(any_success).is_some_and(|time| time.0 > last.time.0)
 }
 
-async fn observe(client: &Client, job: &Job, survey: Survey, now: Timestamp) -> Result<State, Error> {
+/// Whether the archive of a hibernating ensemble has its final end.
+fn has_ended(observation: &Observation) -> bool {
+    matches!(observation.log, log::State::Hibernated)
+}
+
+async fn observe(
+    client: &Client,
+    job: &Job,
+    mut survey: Survey,
+    observation: &Observation,
+    now: Timestamp,
+) -> Result<State, Error> {
     let pods = objects::pods(client, job).await?;
     let failure = match Finding::at_once(job, &pods).explained(client, job, &pods).await {
         Finding::Passed(report) => match report.and_then(|report| report.survey) {
-            Some(listed) => {
+            Some(mut listed) => {
+                survey.rebuild = rebuild::reported(observation, listed.rebuild.take());
                 let periods = listed.periods.iter().map(period).collect();
                 return Ok(State::Ended(Survey { found: Some(found(*listed)), ..survey }, Ok(periods)));
             }
@@ -170,6 +204,7 @@ async fn observe(client: &Client, job: &Job, survey: Survey, now: Timestamp) -> 
             )
         }
     };
+    survey.rebuild = rebuild::failed(observation, &failure);
     Ok(State::Ended(survey, Err(failure)))
 }
 
@@ -221,6 +256,7 @@ fn build(
     command.extend(managed.chunks(MANAGED_PER_ARGUMENT).map(|some| format!("--managed={}", some.join(","))));
     let mut pod = job::pod(Some(ensemble), image, command, &ensemble.spec.job_resources);
     archive::attach(&mut pod, &destination, Mount::ReadOnly);
+    rebuild::ask(&mut pod, observation);
     Outline {
         label: Some((SCHEDULE_LABEL, &schedule.name_any())),
         annotations: [(REVISION_ANNOTATION.to_owned(), revision(schedule, observation))].into(),
@@ -238,7 +274,13 @@ fn job_name(schedule: &ZkBackupSchedule) -> String {
 }
 
 fn revision(schedule: &ZkBackupSchedule, observation: &Observation) -> String {
-    let listed = (&schedule.spec.template.destination, &observation.ensemble.ensemble_id);
+    let tried = observation.rebuild.as_ref().map(|(_, revision)| revision);
+    let listed = (
+        &schedule.spec.template.destination,
+        &observation.ensemble.ensemble_id,
+        tried,
+        has_ended(observation),
+    );
     if schedule.spec.log.is_none() {
         return digest(&listed);
     }

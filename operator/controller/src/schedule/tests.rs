@@ -84,6 +84,7 @@ fn a_change_of_the_spec_starts_no_backup_for_a_time_that_was_not_scheduled() {
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            rebuild: None,
             log: Default::default(),
             hibernates: false,
         };
@@ -110,6 +111,7 @@ fn the_schedule_is_reconciled_in_time_for_the_slot_after_a_skipped_slot() {
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            rebuild: None,
             log: Default::default(),
             hibernates,
         };
@@ -144,6 +146,7 @@ fn backups_that_a_user_adds_neither_replace_nor_hold_those_of_the_schedule() {
         inherited: Default::default(),
         ensemble: Default::default(),
         subtree_restored: None,
+        rebuild: None,
         log: Default::default(),
         hibernates: false,
     };
@@ -194,6 +197,7 @@ fn no_backup_expires_by_age_while_the_schedule_is_suspended() {
             inherited: Default::default(),
             ensemble: Default::default(),
             subtree_restored: None,
+            rebuild: None,
             log: Default::default(),
             hibernates: false,
         };

@@ -105,8 +105,17 @@ fn leaves(field: String, schema: &Value, found: &mut BTreeSet<String>) {
     }
 }
 
-#[test]
-fn every_field_has_an_entry() {
+/// Returns the fields of a ZkEnsemble's spec from its schema, each with the value from the table if that has one.
+pub fn of_ensemble() -> Vec<(String, Option<Value>)> {
+    let sample = |field: &str| {
+        let changes = lines().filter_map(|line| Some(split(line.split_once(" => ")?.0)));
+        changes.filter(|(name, _)| *name == field).map(|(_, value)| json_of(value)).next()
+    };
+    let own = |field: String| Some((field.strip_prefix("ZkEnsemble spec.")?.to_owned(), sample(&field)));
+    all().into_iter().filter_map(own).collect()
+}
+
+fn all() -> BTreeSet<String> {
     let mut fields = BTreeSet::new();
     for crd in zke_api::crds() {
         for version in crd.spec.versions {
@@ -115,6 +124,12 @@ fn every_field_has_an_entry() {
             leaves(format!("{} spec", crd.spec.names.kind), spec, &mut fields);
         }
     }
+    fields
+}
+
+#[test]
+fn every_field_has_an_entry() {
+    let fields = all();
     let listed: BTreeSet<_> = lines().map(|line| split(line).0.to_owned()).collect();
     let new: Vec<_> = fields.difference(&listed).collect();
     assert!(new.is_empty(), "add these to fields/table.txt, with what shows their effect: {new:#?}");

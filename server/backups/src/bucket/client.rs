@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::{AzureAccessKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::multipart::MultipartStore;
 use object_store::{BackoffConfig, Certificate, ClientOptions, ObjectStore, RetryConfig};
 
@@ -30,7 +31,7 @@ const RETRY: RetryConfig = RetryConfig {
 };
 
 /// The addresses at which a pod or machine gets its identity. A proxy cannot reach them, and must not see the tokens.
-const NOT_THROUGH_PROXY: &str = "169.254.0.0/16,fd00:ec2::/32";
+const NOT_THROUGH_PROXY: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
 pub(super) const CHECKSUM_VARIABLE: &str = "AWS_CHECKSUM_ALGORITHM";
 
 pub(super) trait Client: ObjectStore + MultipartStore {}
@@ -56,12 +57,16 @@ const AZURE: Names = Names {
     keys: &[&[AZURE_KEY], &["AZURE_STORAGE_SAS_KEY"]],
 };
 const AZURE_KEY: &str = "AZURE_STORAGE_ACCOUNT_KEY";
+const GCS: Names = Names { prefix: "GOOGLE_", endpoint: "GOOGLE_BASE_URL", keys: &[&[GCS_KEY]] };
+/// The key of a service account, as JSON of several lines.
+const GCS_KEY: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
 
 /// Creates the client and gets its credentials, so that a missing identity is not reported as a fault of the store.
 pub(super) async fn create(url: &Url, access: &Access) -> Result<Box<dyn Client>, Error> {
     let created = match url.service {
         Service::S3 => s3(&url.bucket, access).await,
         Service::Azure => azure(&url.bucket, access).await,
+        Service::Gcs => gcs(&url.bucket, access).await,
     };
     created.map_err(|error| Error::new(error.kind, format!("cannot use {url}: {error}")))
 }
@@ -107,6 +112,24 @@ async fn azure(container: &str, access: &Access) -> Result<Box<dyn Client>, Erro
     Ok(Box::new(client))
 }
 
+async fn gcs(bucket: &str, access: &Access) -> Result<Box<dyn Client>, Error> {
+    // A single deletion reports its own status.
+    let mut builder = GoogleCloudStorageBuilder::new()
+        .with_client_options(options(access)?)
+        .with_config(GoogleConfigKey::DisableBulkDelete, "true");
+    for (name, value) in GCS.settings(access)? {
+        if let Ok(key) = name.to_ascii_lowercase().parse() {
+            builder = builder.with_config(key, value);
+        }
+    }
+    // The error of the parser can quote a part of the key.
+    let malformed =
+        |_| GCS.no_keys("the key or the file with the credentials is not the JSON of a service account");
+    let client = builder.with_bucket_name(bucket).with_retry(RETRY).build().map_err(malformed)?;
+    client.credentials().get_credential().await.map_err(|error| GCS.no_identity(&error))?;
+    Ok(Box::new(client))
+}
+
 /// Trusts the private CA, the system's roots and Mozilla's. Those are part of the program, because our images have none.
 fn options(access: &Access) -> Result<ClientOptions, Error> {
     let pem = access.ca_pem.as_deref().unwrap_or_default();
@@ -137,7 +160,9 @@ impl Names {
         if needs_keys && !self.keys.iter().any(|set| set.iter().all(|name| settings.contains_key(name))) {
             return Err(self.no_keys("a key is missing or empty"));
         }
-        if let Some((name, _)) = settings.iter().find(|(_, value)| value.contains(char::is_control)) {
+        if let Some((name, _)) =
+            settings.iter().find(|(name, value)| **name != GCS_KEY && value.contains(char::is_control))
+        {
             return Err(invalid(format!("{name} must be a single line of text")));
         }
         if settings

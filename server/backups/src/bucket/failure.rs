@@ -57,9 +57,24 @@ pub(super) fn detail(error: &object_store::Error) -> String {
 }
 
 fn answer(error: &object_store::Error) -> Option<(u16, &str)> {
-    let request = causes(error).find_map(|cause| cause.downcast_ref::<RetryError>())?;
+    let Some(request) = causes(error).find_map(|cause| cause.downcast_ref::<RetryError>()) else {
+        return causes(error)
+            .find_map(|cause| status_in_batch(&cause.to_string()))
+            .map(|status| (status, ""));
+    };
     let code = request.body().and_then(|body| Some(body.split_once("<Code>")?.1.split_once('<')?.0));
     Some((request.status()?.as_u16(), code.filter(|code| code.len() <= CODE_BYTES_MAX).unwrap_or_default()))
+}
+
+/// Returns the status with which Azure has refused a deletion within a batch. The library has no public type for that.
+fn status_in_batch(message: &str) -> Option<u16> {
+    message
+        .strip_prefix("Bulk delete request failed")?
+        .rsplit_once("(code: ")?
+        .1
+        .strip_suffix(')')?
+        .parse()
+        .ok()
 }
 
 fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use tonic::Status;
 use zke_admin::v1 as api;
-use zke_consensus::MemberHandle;
+use zke_consensus::{MemberHandle, Serving};
 use zke_net::causes::chain;
 use zke_storage::StorageError;
 use zke_storage::chunk::encode_entries;
@@ -18,9 +18,15 @@ const PAGE_BYTES: usize = 1 << 20;
 
 pub(super) async fn read(
     member: &MemberHandle,
+    is_stopping: bool,
     asked: api::ReadLogRequest,
 ) -> Result<api::ReadLogResponse, Status> {
-    let log = member.read_log(ensemble_id(&asked.ensemble_id)?).await.map_err(refused)?;
+    let ensemble = ensemble_id(&asked.ensemble_id)?;
+    let log = match asked.archived_index.filter(|_| is_stopping) {
+        Some(archived) => member.read_last_log(ensemble, LogIndex(archived)).await,
+        None => member.read_log(ensemble).await,
+    };
+    let log = log.map_err(refused)?;
     let (seal, origin, from) = (log.seal, member.origin(), asked.from_index);
     let read = tokio::task::spawn_blocking(move || {
         let first = from.map_or_else(|| log.chain_start(), Ok)?;
@@ -42,9 +48,14 @@ pub(super) async fn read(
     })
 }
 
-pub(super) fn report(daemon: &Daemon, report: api::LogArchive) {
+/// Records a report, and returns the entry for which this member waits before it stops.
+pub(super) fn report(daemon: &Daemon, report: api::LogArchive) -> Option<u64> {
     let member = &daemon.clients.member;
-    let Some(ensemble) = member.status().identity.ensemble else { return };
+    let ensemble = member.status().identity.ensemble?;
     let needed = daemon.log_archive.lock().record(report, ensemble.to_string(), Instant::now());
     member.keep_log_from(LogIndex(needed));
+    if member.serving().get() == Serving::Yes {
+        daemon.last_writes.on_report_while_serving();
+    }
+    daemon.last_writes.awaited_index()
 }

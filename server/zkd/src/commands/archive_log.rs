@@ -22,7 +22,7 @@ use crate::process::shutdown;
 
 #[derive(Debug, Clone, Args)]
 pub struct ArchiveLog {
-    /// The destination of the backups: a folder, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    /// The destination of the backups: a folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(long, value_name = "DIR|URL")]
     to: Location,
     #[command(flatten)]

@@ -39,7 +39,7 @@ pub struct Backup {
     /// The name of the archive. It can contain letters, digits, '-', '_' and '.'
     #[arg(long)]
     name: String,
-    /// The folder for archives, or s3://BUCKET/PREFIX or az://CONTAINER/PREFIX. Each ensemble has its own folder in it
+    /// The folder for archives, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Each ensemble has its own folder in it
     #[arg(long, value_name = "DIR|URL")]
     to: Location,
     #[command(flatten)]

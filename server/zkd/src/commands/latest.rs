@@ -1,6 +1,7 @@
 //! `zkd latest`: finds the latest backup of an ensemble. It writes nothing to the destination.
 
 use clap::Args;
+use zke_backups::log::{Period, list_periods};
 use zke_backups::{Location, StoreArgs};
 
 use super::report::{Artifact, Outcome, Report};
@@ -9,7 +10,7 @@ use super::{ReportTo, now_ms};
 
 #[derive(Debug, Clone, Args)]
 pub struct Latest {
-    /// The destination of the backups: a folder, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    /// The destination of the backups: a folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(value_name = "DIR|URL")]
     destination: Location,
     /// The ZkEnsemble that was backed up
@@ -26,17 +27,32 @@ pub struct Latest {
 impl Latest {
     pub(super) fn run(&self) -> Outcome<Report> {
         let Latest { destination, ensemble, .. } = self;
-        let listing = self.volume.list(destination, &self.store.load()?)?;
+        let access = self.store.load()?;
+        let listing = self.volume.list(destination, &access)?;
         let Some(chosen) = zke_backups::latest(&listing, ensemble, now_ms())? else {
             let message = format!("{destination} has no backup of {ensemble}");
             return Ok(Report { latest: Some(zke_report::Latest::default()), ..Report::succeeded(message) });
         };
+        // The backup can be restored even if the log cannot be listed.
+        let periods =
+            self.volume.may_have_log(destination).then(|| list_periods(destination, &access, &listing).ok());
+        let last =
+            periods.flatten().and_then(|periods| periods.into_iter().rfind(|period| period.is_of(ensemble)));
+        let has_more = |period: &Period| {
+            let is_same_id = chosen.ensemble_id == Some(period.ensemble_id.to_string());
+            is_same_id && chosen.artifact.as_ref().is_some_and(|artifact| period.until_index > artifact.index)
+        };
+        let log_until_ms = last.filter(has_more).map(|period| period.until_ms);
         Ok(Report {
             artifact: chosen
                 .artifact
                 .clone()
                 .map(|artifact| Artifact { path: chosen.path.clone(), ..artifact }),
-            latest: Some(zke_report::Latest { found: true, created_ms: Some(chosen.created_ms) }),
+            latest: Some(zke_report::Latest {
+                found: true,
+                created_ms: Some(chosen.created_ms),
+                log_until_ms,
+            }),
             ..Report::succeeded(format!(
                 "the latest backup of {ensemble} is {}",
                 destination.join(&chosen.path)

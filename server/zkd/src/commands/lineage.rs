@@ -31,7 +31,8 @@ pub(super) fn find(
     stock: Option<&Stock>,
     keys: Option<&Keys>,
 ) -> Lineage {
-    let mut source = Source::open(member, runtime).ok().filter(|source| source.ensemble == header.ensemble);
+    let mut source =
+        Source::open(member, None, runtime).ok().filter(|source| source.ensemble == header.ensemble);
     let page = source.as_mut().and_then(|source| source.page(None).ok());
     let position = page.map(|page| Position::before(page.first).after(&page.entries));
     let compare = |position| source.as_mut().ok_or(())?.gap_after(position).map_err(drop);

@@ -25,16 +25,16 @@ pub struct List {
 // No doc comment: clap would show it as the description of the command.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Destination {
-    /// The folder for archives, or s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    /// The folder for archives, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(value_name = "DIR|URL")]
-    location: Location,
+    pub location: Location,
     /// Also compare the newest backup of each ensemble with its checksum
     #[arg(long)]
     check_newest: bool,
     #[command(flatten)]
-    volume: Volume,
+    pub volume: Volume,
     #[command(flatten)]
-    store: StoreArgs,
+    pub store: StoreArgs,
 }
 
 impl List {

@@ -24,6 +24,8 @@ pub(super) struct Source {
     pub ensemble: EnsembleId,
     /// The name of the member, for messages.
     pub name: String,
+    /// The last entry that the archiver has. A stopping member that has more sends it without a quorum.
+    pub archived_index: Option<u64>,
     client: AdminClient<Channel>,
     runtime: Handle,
     /// The member id and the incarnation in the first answer.
@@ -32,14 +34,15 @@ pub(super) struct Source {
 
 impl Source {
     /// Connects to a member, and checks that it can send its log now.
-    pub fn open(target: &MemberTarget, runtime: &Handle) -> Outcome<Source> {
+    pub fn open(target: &MemberTarget, archived_index: Option<u64>, runtime: &Handle) -> Outcome<Source> {
         let mut client = runtime.block_on(connect(target))?;
         let found = runtime.block_on(status(&mut client))?;
         let ensemble = found.ensemble_id.parse().map_err(|_| {
             Failure::new(Reason::MemberRefused, format!("{} does not belong to an ensemble yet", found.pod))
         })?;
         let (target, runtime) = (target.clone(), runtime.clone());
-        let mut source = Source { target, ensemble, name: found.pod, client, runtime, process: None };
+        let mut source =
+            Source { target, ensemble, name: found.pod, archived_index, client, runtime, process: None };
         source.read(Some(u64::MAX))?;
         Ok(source)
     }
@@ -56,8 +59,11 @@ impl Source {
 
     /// Returns `None` if the entry is purged.
     fn read(&mut self, from_index: Option<u64>) -> Outcome<Option<Page>> {
-        let call =
-            self.client.read_log(ReadLogRequest { ensemble_id: self.ensemble.to_string(), from_index });
+        let call = self.client.read_log(ReadLogRequest {
+            ensemble_id: self.ensemble.to_string(),
+            from_index,
+            archived_index: self.archived_index,
+        });
         let answer = self.runtime.block_on(within(ANSWER_DEADLINE, "its log", call));
         let answer = answer
             .map_err(|failure| Failure { reason: failure.reason, ..*self.refusal(&failure.message) })?

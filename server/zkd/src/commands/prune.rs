@@ -19,7 +19,7 @@ use super::{ReportTo, now_ms};
 
 #[derive(Debug, Clone, Args)]
 pub struct Prune {
-    /// The folder for archives, or s3://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    /// The folder for archives, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(long, value_name = "DIR|URL")]
     dir: Location,
     /// Paths of archives in the folder, as the reports of backups name them

@@ -29,7 +29,7 @@ use crate::membership::random_ensemble_id;
 
 #[derive(Debug, Clone, Args)]
 pub struct Restore {
-    /// The archive: a file, s3://BUCKET/PATH or az://CONTAINER/PATH
+    /// The archive: a file, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH
     file: Location,
     #[command(flatten)]
     input: Input,

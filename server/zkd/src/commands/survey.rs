@@ -2,7 +2,10 @@
 //!
 //! The Job compares them, because its report has no room for a listing. Its log names every backup that it has counted.
 
+mod rebuild;
+
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use clap::Args;
 use zke_backups::log::Period;
@@ -33,6 +36,12 @@ pub struct Survey {
     /// The time at which the ensemble began. Older backups with its name are of an earlier ensemble
     #[arg(long, default_value_t = 0)]
     began_ms: i64,
+    /// Also report what a new ensemble would get from the destination
+    #[arg(long, env = "ZKD_SURVEY_REBUILD")]
+    rebuild: bool,
+    /// The age key of that ensemble. A wrong one does not fail the survey
+    #[arg(long, value_name = "FILE", env = "ZKD_SURVEY_REBUILD_KEY_FILE")]
+    rebuild_key_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) report: ReportTo,
 }
@@ -65,6 +74,9 @@ impl Survey {
         periods.retain(|period| period.is_of(&self.of));
         found.periods =
             periods[periods.len().saturating_sub(PERIODS_MAX)..].iter().map(Period::to_report).collect();
+        found.rebuild = self.rebuild.then(|| {
+            rebuild::examine(&self.destination, &listing, &self.of, self.rebuild_key_file.as_deref())
+        });
         Ok(Report { survey: Some(Box::new(found)), ..report })
     }
 }

@@ -18,7 +18,7 @@ use super::{ReportTo, import, replay, source};
 
 #[derive(Debug, Clone, Args)]
 pub struct Verify {
-    /// The archive: a file, s3://BUCKET/PATH or az://CONTAINER/PATH
+    /// The archive: a file, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH
     #[arg(required_unless_present = "zookeeper")]
     file: Option<Location>,
     /// Also load the tree as a restore does, and check its digest. This needs as much memory as a server

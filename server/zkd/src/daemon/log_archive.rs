@@ -30,9 +30,9 @@ impl LastReport {
         }
         if !has_position {
             // A restarted archiver has no position until it reaches the store.
-            let LogArchive { destination, problem_reason, problem, .. } = new;
+            let LogArchive { destination, problem_reason, problem, heeds_stops, .. } = new;
             let position = held.map(|(held, _)| held.clone()).unwrap_or_default();
-            new = LogArchive { ensemble_id, destination, problem_reason, problem, ..position };
+            new = LogArchive { ensemble_id, destination, problem_reason, problem, heeds_stops, ..position };
         }
         self.0.insert((new, now)).0.needed_index
     }

@@ -3,8 +3,10 @@
 mod attempts;
 mod chain;
 mod faults;
+mod google;
 mod policies;
 mod proxy;
+mod rebuild;
 
 use std::fs;
 use std::process::Command;
@@ -155,6 +157,7 @@ fn a_backup_in_azure_is_listed_restored_and_deleted() {
         .zkd(&["prune", "--dir", &to, artifact["path"].as_str().unwrap()], &sas)
         .succeeded_without_artifact();
     assert_eq!(scene.list(&to), []);
+    policies::locked_blobs(&scene);
 }
 
 #[test]

@@ -3,9 +3,10 @@
 mod histories;
 pub mod scene;
 
+use rustix::process::Signal;
 use zke_kit::ports::free_ports;
 
-use self::scene::{Scene, terminate};
+use self::scene::{Scene, signal, terminate};
 use crate::archive::program::turn;
 use crate::fetch::get;
 
@@ -46,4 +47,26 @@ fn an_archiver_makes_its_backup_stores_the_rest_when_it_stops_and_continues_afte
     assert_eq!((&scene.list(&["--periods"])[0]["chain"], scene.list(&[]).len()), (&period["chain"], 1));
     scene.expect(second.zxid(), &second);
     scene.replay(first.zxid(), &[]).failed("NotCovered", id);
+}
+
+/// The last member has no quorum when it stops, and only it has applied the last writes.
+#[test]
+fn members_that_stop_together_wait_until_their_last_writes_are_archived() {
+    let _turn = turn();
+    let mut scene = Scene::new(3, "");
+    let archiver = scene.start(&mut scene.archiver(3_600));
+    let first = scene.write(3);
+    scene.members[0].terminate().unwrap();
+    scene.expect("latest", &first);
+
+    scene.members[2].wait_serving().unwrap();
+    scene.wait_report("a report after the first stop", |report| report.silent_ms < 500);
+    signal(&archiver, Signal::STOP);
+    let last = scene.write(3);
+    scene.members[1].kill().unwrap();
+    scene.members[2].signal(Signal::TERM).unwrap();
+    signal(&archiver, Signal::CONT);
+    assert!(scene.members[2].wait_end().unwrap().success());
+    drop(archiver);
+    scene.expect("latest", &last);
 }

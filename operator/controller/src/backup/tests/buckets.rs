@@ -175,6 +175,23 @@ async fn a_job_for_azure_has_the_identity_of_its_service_account() {
 }
 
 #[tokio::test]
+async fn a_job_for_google_has_the_identity_of_its_service_account() {
+    let mut store =
+        json!({"bucket": "safe", "endpoint": "https://gcs.example", "serviceAccountName": "cloud"});
+    let mut cluster = cluster(json!({"gcs": store}));
+    cluster["cloud"] = json!({});
+    let job = reconcile(&mut cluster).await;
+    let pod = pod_of(&job);
+    assert_eq!(pod["serviceAccountName"], "cloud");
+    assert_eq!(variable(pod, "GOOGLE_BASE_URL")["value"], "https://gcs.example");
+    assert!(command(pod).contains("--to gs://safe ") && !pod.to_string().contains("KEYS_REQUIRED"), "{pod}");
+    assert_eq!(job["spec"]["template"]["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"], "true");
+    store["path"] = json!("a/b.zks");
+    let restore: Restore = serde_json::from_value(json!({"gcs": store})).unwrap();
+    assert_eq!(restore.resolve(None).unwrap().to_string(), "gs://safe/a/b.zks");
+}
+
+#[tokio::test]
 async fn a_lasting_cause_is_named_without_further_attempts() {
     for secret in ["keys", "ca", "age"] {
         let mut cluster = cluster(s3());

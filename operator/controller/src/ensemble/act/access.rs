@@ -5,6 +5,7 @@
 
 mod cert_manager;
 mod in_use;
+pub mod leftovers;
 mod report;
 pub mod tls_mode;
 
@@ -56,7 +57,7 @@ pub async fn follow(
         return Ok(None);
     }
     let found = secrets::read_own(client, ensemble, &ensemble.names.access_secret()).await?;
-    let recorded = Recorded::read(found.as_ref());
+    let mut recorded = Recorded::read(found.as_ref());
     let used = recorded.restore(ensemble, observation);
     if !used.has_access() {
         // The sources are unknown. Without them, the update would remove valid users.
@@ -69,6 +70,10 @@ pub async fn follow(
     if let Some(tls) = used.client_tls() {
         outcomes.extend(reader.read_certificates(tls, &mut files).await);
         outcomes.push(publish_ca(client, ensemble, &files).await);
+    } else if ensemble.is_ready() {
+        // The update has finished, so no member with TLS can restart.
+        (files.server, files.foreign_cas, files.users.certificates) = (None, None, None);
+        recorded.forget_tls();
     }
     outcomes.extend(reader.read_users(&used.auth(), &mut files).await);
     let kept: Vec<_> = observation.claims.values().map(users_on).collect();

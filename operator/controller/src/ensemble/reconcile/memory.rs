@@ -40,6 +40,8 @@ pub struct EnsembleMemory {
     /// Whether the restore Jobs were deleted after the ensemble had served clients. None is created after that, so
     /// they need not be listed again.
     pub is_restore_cleaned_up: bool,
+    /// The generation of the spec for which no copies of unused passwords and keys are left.
+    pub swept_generation: Option<i64>,
     pub pods: PodClocks,
     pub faults: FaultClocks,
     pub decision_age: DecisionAge,

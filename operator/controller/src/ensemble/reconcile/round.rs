@@ -174,7 +174,14 @@ impl Run<'_> {
         let outdated = (round.step().is_some() && !is_recent).then_some(AFTER_STEP);
         let again = doubtful.then_some(AFTER_MISSED_ANSWER);
         let sources = round.access.and_then(|_| access::Report::requeue_after(&next, now));
-        Ok(attempts.chain(sources).chain(outdated).chain(again).chain(retry).fold(interval, Duration::min))
+        let point = status::recovery_point::next_write(&ensemble.status, now);
+        Ok(attempts
+            .chain(point)
+            .chain(sources)
+            .chain(outdated)
+            .chain(again)
+            .chain(retry)
+            .fold(interval, Duration::min))
     }
 
     async fn next_status(
@@ -326,6 +333,12 @@ impl Run<'_> {
         if !memory.of(&ensemble.uid, |known| known.is_restore_cleaned_up) {
             restore::clean_up(client, ensemble).await?;
             memory.of(&ensemble.uid, |known| known.is_restore_cleaned_up = ensemble.is_initialized());
+        }
+        let generation = Some(ensemble.generation);
+        if memory.of(&ensemble.uid, |known| known.swept_generation) != generation
+            && access::leftovers::delete(client, ensemble).await
+        {
+            memory.of(&ensemble.uid, |known| known.swept_generation = generation);
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ mod checks;
 mod claims;
 mod cluster;
 mod images;
+mod leftovers;
 mod old_volumes;
 mod restores;
 mod store;

@@ -31,6 +31,8 @@ const NOTHING_VALID_FOR: SignedDuration = SignedDuration::from_mins(10);
 pub struct LatestBackup {
     pub state: Search,
     pub chosen: Option<ChosenBackup>,
+    /// The end of the archived log, if that has writes after the chosen backup. Only the Job knows it.
+    pub log_until: Option<Timestamp>,
     /// Why no backup is chosen.
     pub message: Option<String>,
     /// The Job to create while the state is `Absent`.
@@ -90,7 +92,9 @@ impl LatestBackup {
             Finding::Passed(report) => match report.as_deref().and_then(reported) {
                 None => return Ok(None),
                 Some(chosen @ Some(_)) => {
-                    return Ok(Some(Self { state: Search::Found, chosen, ..Self::default() }));
+                    let log_until =
+                        report.and_then(|it| Timestamp::from_millisecond(it.latest?.log_until_ms?).ok());
+                    return Ok(Some(Self { state: Search::Found, chosen, log_until, ..Self::default() }));
                 }
                 Some(None) => {
                     let message = format!(

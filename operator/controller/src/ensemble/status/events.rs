@@ -19,6 +19,7 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
         condition::ACCESS_READY,
         condition::OPERATOR_CONFLICT,
         condition::LOW_ON_SPACE,
+        condition::REBUILD_AT_RISK,
     ];
     let mut events = Vec::new();
     for type_ in watched {
@@ -30,6 +31,7 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
             condition::OPERATOR_CONFLICT,
             condition::SETTING_IN_DOUBT,
             condition::LOW_ON_SPACE,
+            condition::REBUILD_AT_RISK,
         ]
         .contains(&type_);
         match (old, new) {

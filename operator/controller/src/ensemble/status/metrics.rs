@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use zke_api::{ZkEnsemble, condition};
+use zke_api::{RecoveryState, ZkEnsemble, condition};
 
 use crate::runtime::metrics::watched::{Gauge, Sample};
 
@@ -21,7 +21,23 @@ pub const GAUGES: &[Gauge<ZkEnsemble>] = &[
         samples: members,
         unparsed: |_, _| Vec::new(),
     },
+    Gauge {
+        name: "zke_operator_recovery_point_timestamp_seconds",
+        help: "The newest moment that a rebuild of an ensemble would bring back, or 0 if it would fail",
+        labels: &["ensemble", "source"],
+        samples: recovery_point,
+        unparsed: |_, _| Vec::new(),
+    },
 ];
+
+fn recovery_point(ensemble: &ZkEnsemble, _: Timestamp) -> Vec<Sample> {
+    let point = ensemble.status.as_ref().and_then(|status| status.recovery_point.as_ref());
+    let samples = point.filter(|point| point.state != RecoveryState::Unknown).map(|point| {
+        let source = point.source.map(|source| format!("{source:?}")).unwrap_or_default();
+        (vec![ensemble.name_any(), source], point.time.as_ref().map_or(0, |time| time.0.as_second()))
+    });
+    samples.into_iter().collect()
+}
 
 fn conditions(ensemble: &ZkEnsemble, _: Timestamp) -> Vec<Sample> {
     let conditions = ensemble.status.iter().flat_map(|status| status.conditions.clone());

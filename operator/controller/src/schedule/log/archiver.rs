@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -54,16 +55,32 @@ pub async fn remove(client: &Client, schedule: &ZkBackupSchedule) -> Result<(), 
     }
 }
 
-/// Returns why the pod does not run.
-pub async fn obstacle(client: &Client, deployment: &Deployment) -> Result<Option<JobFailure>, Error> {
+/// Deletes the pods that were created before this time.
+pub async fn replace_pods(
+    client: &Client,
+    deployment: &Deployment,
+    created_before: Timestamp,
+) -> Result<(), Error> {
+    for pod in current_pods(client, deployment).await? {
+        if pod.creation_timestamp().is_some_and(|created| created.0 < created_before) {
+            delete(client, &pod, "replacing the pod of the archiver").await?;
+        }
+    }
+    Ok(())
+}
+
+async fn current_pods(client: &Client, deployment: &Deployment) -> Result<Vec<Pod>, Error> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &deployment.namespace().unwrap_or_default());
     let schedule = deployment.labels().get(LABEL);
     let labelled = ListParams::default().labels(&format!("{LABEL}={}", schedule.map_or("", String::as_str)));
     let is_current =
         |pod: &Pod| pod.labels().get(LABEL) == schedule && pod.metadata.deletion_timestamp.is_none();
-    let mut all = pages::list(&api, &labelled, is_current)
-        .await
-        .map_err(Error::kubernetes("listing the archiver's pods"))?;
+    pages::list(&api, &labelled, is_current).await.map_err(Error::kubernetes("listing the archiver's pods"))
+}
+
+/// Returns why the pod does not run.
+pub async fn obstacle(client: &Client, deployment: &Deployment) -> Result<Option<JobFailure>, Error> {
+    let mut all = current_pods(client, deployment).await?;
     if all.iter().any(pods::is_serving) {
         return Ok(None);
     }

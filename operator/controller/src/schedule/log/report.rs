@@ -7,8 +7,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use zke_api::condition::{self, LOG_ARCHIVED, condition};
 use zke_api::{Chain, Gap, LogStatus, ZkBackupSchedule, ZkBackupScheduleStatus};
 
-use super::{HIBERNATES, NEEDS_BACKUP, SUSPENDED, State, WHILE_ARCHIVING, archiver, recorded, verdict};
+use super::{State, WHILE_ARCHIVING, archiver, recorded, verdict};
 use crate::job::outcome::{JobFailure, job_failure};
+use crate::model::rebuild::{HIBERNATES, NEEDS_BACKUP, SUSPENDED};
 use crate::runtime::intervals::until_true;
 
 /// The lag at which the archive is behind: four missed chunks.
@@ -32,6 +33,9 @@ impl State {
                 failed(problem)
             }
             Self::Stopped(problem) | Self::Starting(Some(problem)) => failed(problem),
+            Self::Hibernated => {
+                said(false, HIBERNATES, "the ensemble hibernates: the archive continues when it wakes")
+            }
             Self::Starting(None) => {
                 let message = format!(
                     "waiting until a member has a report of the archiver. If the ensemble serves and this lasts, see kubectl logs deployment/{}",

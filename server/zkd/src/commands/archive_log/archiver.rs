@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use zke_backups::Keys;
 use zke_backups::log::{ChainId, ChunkName, EncryptedChunk, LogStore, Pending};
 
 use super::ArchiveLog;
 use super::first_backup::FirstBackup;
-use super::progress::{Progress, note_stored};
+use super::progress::{Progress, STOP_INTERVAL, Stops, note_stored};
 use super::start::{self, Start};
 use crate::commands::log_source::Source;
 use crate::commands::member::MemberTarget;
@@ -29,7 +29,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(3);
 const IDLE_INTERVALS: u32 = 2;
 /// The number of intervals after which a round ends. The next one notices deleted chunks.
 const ROUND_INTERVALS: u32 = 120;
-/// The time for which a backlog is still copied after a signal. Kubernetes waits for 30 s.
+/// The time after a signal in which the pods of the members may get theirs, and say so.
+const SIGNALS_APART: Duration = Duration::from_secs(2);
+/// The time for which the archiver then stays for stopping members.
+const STAY_MAX: Duration = Duration::from_secs(15);
+/// The time for which a backlog is still copied after that. Kubernetes waits for 30 s in all.
 const STOP_DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) struct Archiver<'a> {
@@ -41,6 +45,8 @@ pub(super) struct Archiver<'a> {
     /// The path of zkd at the start. The system no longer reports it after an upgrade has replaced the file.
     program: PathBuf,
     backup: Option<FirstBackup>,
+    /// The last entry that this process has read.
+    read_index: Option<u64>,
 }
 
 struct Round {
@@ -55,11 +61,13 @@ impl<'a> Archiver<'a> {
         options: &'a ArchiveLog,
         members: Vec<MemberTarget>,
         runtime: &'a Handle,
-        stop: CancellationToken,
+        signalled: CancellationToken,
     ) -> Outcome<Self> {
         let program = env::current_exe().map_err(|error| Failure::io("find this program", &error))?;
         let progress = Progress::start(options.to.to_string(), &members, runtime);
-        Ok(Archiver { options, members, runtime, stop, progress, program, backup: None })
+        let (stop, apart) = (CancellationToken::new(), options.tls_dir.as_ref().map(|_| SIGNALS_APART));
+        runtime.spawn(stop_last(signalled, apart.unwrap_or_default(), progress.stops.clone(), stop.clone()));
+        Ok(Archiver { options, members, runtime, stop, progress, program, backup: None, read_index: None })
     }
 
     /// Runs until a signal arrives. Fails if the last chunk cannot be stored then.
@@ -76,8 +84,12 @@ impl<'a> Archiver<'a> {
     }
 
     fn begin(&mut self) -> Outcome<Round> {
-        let members = self.members.clone();
-        let (first, others) = start::sources(&members, self.runtime, &self.stop)?;
+        let (mut members, read_index) = (self.members.clone(), self.read_index);
+        let is_ahead = |member: &MemberTarget| {
+            self.progress.stops.any(|it, awaited| it == member && Some(awaited) > read_index)
+        };
+        members.sort_by_cached_key(|member| !is_ahead(member));
+        let (first, others) = start::sources(&members, read_index, self.runtime, &self.stop)?;
         // If this member fails, the next round tries it last.
         self.members.sort_by_key(|member| *member == first.target);
         let (access, keys) = self.options.secrets()?;
@@ -117,9 +129,11 @@ impl<'a> Archiver<'a> {
             if self.backup.take_if(|backup| backup.advance(self.options, &round.source)).is_some() {
                 last_cut = None;
             }
+            round.source.archived_index = round.pending.next_index().checked_sub(1);
             let (seal, is_last) = match round.source.page(Some(round.pending.next_index())) {
                 Ok(page) => {
                     round.pending.add(&page);
+                    self.read_index = round.pending.next_index().checked_sub(1);
                     (page.seal, page.is_last())
                 }
                 Err(failure) => {
@@ -133,7 +147,8 @@ impl<'a> Archiver<'a> {
                 return self.flush(&mut round);
             }
             let wait = if round.pending.has_entries() { interval } else { IDLE_INTERVALS * interval };
-            if round.pending.is_full() || last_cut.map_or(is_last, |at| now - at >= wait) {
+            let is_awaited = is_last && self.progress.is_awaited(seal.last.index);
+            if round.pending.is_full() || is_awaited || last_cut.map_or(is_last, |at| now - at >= wait) {
                 self.flush(&mut round)?;
                 if self.options.secrets().is_ok_and(|(_, keys)| keys.id() != round.keys.id()) {
                     return Ok(());
@@ -182,8 +197,24 @@ impl<'a> Archiver<'a> {
         Ok(store)
     }
 
-    /// Waits for this time, or for a signal.
+    /// Waits for this time, or for a signal. The wait is short while a member is stopping.
     fn pause(&self, time: Duration) {
-        let _ = self.runtime.block_on(async { timeout(time, self.stop.cancelled()).await });
+        let stopping = async {
+            while timeout(STOP_INTERVAL, self.stop.cancelled()).await.is_err()
+                && !self.progress.stops.any(|_, _| true)
+            {}
+        };
+        let _ = self.runtime.block_on(async { timeout(time, stopping).await });
     }
+}
+
+/// Cancels `stop` after a signal, but lets members that are stopping too finish first.
+async fn stop_last(signalled: CancellationToken, apart: Duration, stops: Stops, stop: CancellationToken) {
+    signalled.cancelled().await;
+    sleep(apart).await;
+    let begun = Instant::now();
+    while stops.any(|_, _| true) && begun.elapsed() < STAY_MAX {
+        sleep(STOP_INTERVAL).await;
+    }
+    stop.cancel();
 }

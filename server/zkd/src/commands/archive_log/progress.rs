@@ -17,20 +17,41 @@ use crate::commands::member::{MemberTarget, within};
 use crate::commands::report::Failure;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval of reports and of reads while a member waits for the archiver before it stops.
+pub(super) const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Progress {
     report: Arc<Mutex<LogArchive>>,
+    pub stops: Stops,
     _senders: JoinSet<()>,
+}
+
+/// For each member, the entry for which it waits before it stops.
+#[derive(Clone)]
+pub(super) struct Stops(Arc<Vec<(MemberTarget, Mutex<Option<u64>>)>>);
+
+impl Stops {
+    pub fn any(&self, holds: impl Fn(&MemberTarget, u64) -> bool) -> bool {
+        self.0.iter().any(|(member, awaited)| awaited.lock().is_some_and(|index| holds(member, index)))
+    }
 }
 
 impl Progress {
     pub fn start(destination: String, members: &[MemberTarget], runtime: &Handle) -> Progress {
         let report = Arc::new(Mutex::new(LogArchive { destination, ..LogArchive::default() }));
+        let stops =
+            Stops(Arc::new(members.iter().map(|member| (member.clone(), Mutex::default())).collect()));
         let mut senders = JoinSet::new();
-        for member in members {
-            senders.spawn_on(send(member.clone(), report.clone()), runtime);
+        for number in 0..members.len() {
+            senders.spawn_on(send(stops.clone(), number, report.clone()), runtime);
         }
-        Progress { report, _senders: senders }
+        Progress { report, stops, _senders: senders }
+    }
+
+    /// Whether a stopping member waits for an entry up to `read_index` that is not stored yet.
+    pub fn is_awaited(&self, read_index: u64) -> bool {
+        let stored_index = self.report.lock().stored_index;
+        self.stops.any(|_, awaited| stored_index < awaited && awaited <= read_index)
     }
 
     /// Reports a chain that has a stored chunk.
@@ -89,14 +110,20 @@ pub(super) fn note_stored(report: &mut LogArchive, chunk: ChunkName) {
 }
 
 /// Sends the report to one member for ever. Failures are not printed, because any member may be down.
-async fn send(member: MemberTarget, report: Arc<Mutex<LogArchive>>) {
-    let current = || report.lock().clone();
+async fn send(stops: Stops, number: usize, report: Arc<Mutex<LogArchive>>) {
+    let (member, awaited) = &stops.0[number];
+    let current = || LogArchive { heeds_stops: true, ..report.lock().clone() };
     loop {
-        if let Ok(mut client) = connect(&member).await {
-            while within(ANSWER_DEADLINE, "an answer", client.report_log_archive(current())).await.is_ok() {
-                sleep(REPORT_INTERVAL).await;
+        if let Ok(mut client) = connect(member).await {
+            while let Ok(answer) =
+                within(ANSWER_DEADLINE, "an answer", client.report_log_archive(current())).await
+            {
+                let awaited_index = answer.into_inner().awaited_index;
+                *awaited.lock() = awaited_index;
+                sleep(awaited_index.map_or(REPORT_INTERVAL, |_| STOP_INTERVAL)).await;
             }
         }
+        *awaited.lock() = None;
         sleep(REPORT_INTERVAL).await;
     }
 }

@@ -25,10 +25,11 @@ pub(super) struct Start {
 /// Returns the first member that can send its log, and an iterator that connects to the others.
 pub(super) fn sources<'a>(
     members: &'a [MemberTarget],
+    archived_index: Option<u64>,
     runtime: &'a Handle,
     stop: &CancellationToken,
 ) -> Outcome<(Source, impl Iterator<Item = Source> + use<'a>)> {
-    let mut attempts = members.iter().map(move |member| Source::open(member, runtime));
+    let mut attempts = members.iter().map(move |member| Source::open(member, archived_index, runtime));
     let mut failure = Failure::new(Reason::MemberSilent, "no member has answered");
     while !stop.is_cancelled()
         && let Some(attempt) = attempts.next()

@@ -55,6 +55,32 @@ fn locked_objects(scene: &Scene) {
     assert_eq!(names(scene, "lock"), ["held.zks", "new.zks"]);
 }
 
+/// Azure refuses a deletion within a successful batch.
+pub fn locked_blobs(scene: &Scene) {
+    for name in ["held", "old", "new"] {
+        backup(scene, "lock", name, &[]).succeeded();
+    }
+    let store = scene.store.address;
+    let hold = Proxy::start(move |request| {
+        if !request.head.contains("comp=batch")
+            || !String::from_utf8_lossy(&request.body).contains("held.zks")
+        {
+            return Some(request.send(store));
+        }
+        let part = "Content-Type: application/http\r\nContent-ID: 0\r\n\r\nHTTP/1.1 409 This blob is immutable.\r\nContent-Length: 0\r\n";
+        let mut answer = Message::answer(202, &format!("--batch\r\n{part}\r\n\r\n--batch--\r\n"));
+        answer.head += "content-type: multipart/mixed; boundary=batch\r\n";
+        Some(answer)
+    });
+    let endpoint = scene.store.endpoint().replace(&format!("http://{store}"), &hold.url);
+    let pruned = scene.zkd(
+        &["prune", "--dir", &scene.store.url("lock"), "--keep-last=1"],
+        &[("AZURE_STORAGE_ENDPOINT", &endpoint)],
+    );
+    pruned.failed("IoFailed", "locked against deletion");
+    assert_eq!(names(scene, "lock"), ["held.zks", "new.zks"]);
+}
+
 fn refused_listings(scene: &Scene) {
     let blind = enforce(scene, (403, "AccessDenied"), |head| head.contains("list-type=2"));
     let ended = backup(scene, "blind", "first", &[("AWS_ENDPOINT_URL", &blind.url)]);

@@ -13,7 +13,7 @@ use crate::model::ensemble::Ensemble;
 use crate::model::ownership::apply;
 
 /// The annotation that cert-manager sets on each Secret that it writes.
-const CERTIFICATE_ANNOTATION: &str = "cert-manager.io/certificate-name";
+pub const CERTIFICATE_ANNOTATION: &str = "cert-manager.io/certificate-name";
 
 #[derive(CustomResource, Clone, Debug, Serialize, Deserialize)]
 #[kube(group = "cert-manager.io", version = "v1", kind = "Certificate", namespaced)]

@@ -40,7 +40,11 @@ impl Recorded {
         used
     }
 
-    /// Records the fields of `used`. Those for TLS are never removed, because a pod that needs them may be restarting.
+    pub fn forget_tls(&mut self) {
+        self.tls = None;
+    }
+
+    /// Records the fields of `used`. Those for TLS stay, because a pod that needs them may be restarting.
     pub fn write(self, used: &Ensemble, secret: &mut Secret) {
         let next = Self { auth: Some(used.auth()), tls: used.client_tls().cloned().or(self.tls) };
         let json = serde_json::to_string(&next).expect("the spec is plain data");

@@ -130,7 +130,7 @@ impl Cluster {
         from_value(self.store.objects[ENSEMBLE].clone()).unwrap()
     }
 
-    fn run_controllers(&mut self) {
+    pub fn run_controllers(&mut self) {
         let store = &mut self.store;
         let Some(set) = store.objects.get(SET).cloned() else { return };
         let revision =

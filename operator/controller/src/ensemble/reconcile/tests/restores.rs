@@ -3,6 +3,7 @@
 mod latest;
 mod log;
 mod moment;
+mod recovery_point;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
 //! An API server that stores what is written, unlike `fake_api`, and refuses chosen writes. It ignores selectors and
-//! preconditions, and treats every patch as a merge patch.
+//! preconditions, and treats every patch as a merge patch, unless it has the object [`APPLY`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 
 /// The key of an object that refuses new pods that contain its `text`, with its `code` and `message`.
 pub const POLICY: &str = "policies/pods";
+/// The key of an object with which an apply removes the fields that it leaves out.
+pub const APPLY: &str = "policies/apply";
 
 #[derive(Clone, Default)]
 pub struct Store {
@@ -93,6 +95,12 @@ impl Store {
         if let Some(key) = key.strip_suffix("/status") {
             self.objects.get_mut(key).unwrap()["status"] = body["status"].clone();
             return self.read(key);
+        }
+        if self.objects.contains_key(APPLY) && uri.query().is_some_and(|query| query.contains("force=true")) {
+            self.patch(
+                &key,
+                json!({"spec": null, "data": null, "metadata": {"labels": null, "annotations": null}}),
+            );
         }
         self.patch(&key, body);
         self.read(&key)

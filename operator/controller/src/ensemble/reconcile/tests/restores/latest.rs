@@ -52,6 +52,16 @@ async fn the_choice_is_recorded_once_with_its_age() {
 }
 
 #[tokio::test]
+async fn the_origin_says_how_much_more_the_log_had() {
+    let mut report = found();
+    report["latest"]["logUntilMs"] = json!(report["latest"]["createdMs"].as_i64().unwrap() + 3 * 3_600_000);
+    let checking = complete(&searching().await, SEARCH, &report).after(1).await;
+    let filling = complete(&checking, FIRST_CHECK, &report).after(8).await;
+    let message = filling.status()["origin"]["message"].as_str().unwrap();
+    assert!(message.contains("The archived log had 3 hours more"), "{message}");
+}
+
+#[tokio::test]
 async fn only_a_recent_and_explicit_none_starts_an_empty_ensemble() {
     let (searching, none) = (searching().await, json!({"result": "Succeeded", "latest": {"found": false}}));
     let empty = complete(&searching, SEARCH, &none);

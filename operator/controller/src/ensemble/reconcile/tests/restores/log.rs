@@ -21,7 +21,7 @@ fn schedule() -> Value {
 }
 
 /// Adds the report of an archiver that is up to date.
-fn report(answer: &mut StatusResponse) -> &mut LogArchive {
+pub fn report(answer: &mut StatusResponse) -> &mut LogArchive {
     let (ensemble_id, complete_ms) = (answer.ensemble_id.clone(), Timestamp::now().as_millisecond());
     let report = LogArchive {
         ensemble_id,
@@ -41,7 +41,7 @@ impl Cluster {
             .with("secrets/key", json!({"data": {"key.txt": "eA=="}}))
     }
 
-    async fn scheduled(&self) -> Self {
+    pub(super) async fn scheduled(&self) -> Self {
         self.round_of_schedule(SCHEDULE).await.round_of_schedule(SCHEDULE).await
     }
 
@@ -49,7 +49,7 @@ impl Cluster {
         self.store.objects.keys().filter(|key| key.starts_with(prefix)).count()
     }
 
-    fn said(&self, key: &str, type_: &str) -> String {
+    pub(super) fn said(&self, key: &str, type_: &str) -> String {
         let mut conditions = self.store.objects[key]["status"]["conditions"].as_array().unwrap().iter();
         let found = conditions.find(|known| known["type"] == type_);
         found.map_or("absent".to_owned(), |it| {
@@ -83,7 +83,7 @@ impl Cluster {
 }
 
 /// Returns a cluster whose chain and backup have begun long ago, and whose period is listed.
-async fn archiving() -> Cluster {
+pub async fn archiving() -> Cluster {
     let waiting = running()
         .await
         .with_schedule()
@@ -176,7 +176,10 @@ async fn the_archiver_follows_the_schedule_the_ensemble_and_the_keys() {
         (ENSEMBLE, json!({"metadata": {"deletionTimestamp": LONG_AGO}}), "EnsembleMissing", true),
         (ENSEMBLE, old, "ImageTooOld", true),
     ] {
-        let stopped = good.with(key, patch).scheduled().await;
+        let stopping = good.with(key, patch).scheduled().await;
+        // Stopping members still need their archiver.
+        assert_eq!(stopping.count(ARCHIVER), usize::from(expected.starts_with("Ensemble")), "{expected}");
+        let stopped = stopping.without("pods/").scheduled().await;
         stopped.expect_log(expected);
         assert_eq!((stopped.count(ARCHIVER), stopped.lag().is_some()), (0, is_watched), "{expected}");
     }
@@ -214,4 +217,24 @@ async fn no_backup_expires_while_a_restore_or_a_verification_replays() {
     let verified = super::latest::complete(&verifying, key, &report).scheduled().await;
     assert!(verified.said(SCHEDULE, "Verified").contains("the log was replayed up to 1970"));
     assert_eq!(verified.count(BACKUP), 1);
+}
+
+#[tokio::test]
+async fn a_pod_whose_cloud_identity_is_denied_for_minutes_is_replaced() {
+    let denied = |answer: &mut StatusResponse| {
+        let report = report(answer);
+        (report.problem_reason, report.problem) = ("AccessDenied".to_owned(), "403".to_owned());
+    };
+    let failing = archiving().await.answering(denied).scheduled().await;
+    let labels = &failing.store.objects[ARCHIVER]["spec"]["template"]["metadata"]["labels"];
+    let now = Timestamp::now().to_string();
+    for (created, since, remaining) in [(LONG_AGO, LONG_AGO, 0), (&now, LONG_AGO, 1), (LONG_AGO, &now, 1)] {
+        let known = json!({"type": "LogArchived", "status": "False", "reason": "AccessDenied", "lastTransitionTime": since});
+        let pod = json!({"metadata": {"labels": labels, "creationTimestamp": created}});
+        let next =
+            failing.with("pods/zk-archiver", pod).with(SCHEDULE, json!({"status": {"conditions": [known]}}));
+        let next = next.round_of_schedule(SCHEDULE).await;
+        next.expect_log("False AccessDenied");
+        assert_eq!(next.count("pods/zk-archiver"), remaining, "{created} {since}");
+    }
 }

@@ -1,0 +1,69 @@
+//! Warns of a rebuild that would fail, or would bring back less than the backups have. Pure.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use zke_api::condition::{self, condition};
+use zke_api::{RecoveryPoint, RecoveryState, ZkBackupSchedule, ZkEnsembleStatus};
+
+use crate::ensemble::status::recovery_point::INCOMPLETE;
+use crate::model::ensemble::Ensemble;
+use crate::model::rebuild::{NO_BACKUP, is_same_place};
+
+/// Sets the condition. The status already has the recovery point.
+pub(super) fn report(
+    status: &mut ZkEnsembleStatus,
+    ensemble: &Ensemble,
+    schedules: &[ZkBackupSchedule],
+    now: Timestamp,
+) {
+    let type_ = condition::REBUILD_AT_RISK;
+    match status.recovery_point.as_ref().and_then(failure).or_else(|| mismatch(ensemble, schedules)) {
+        Some((reason, message)) => {
+            condition::set(
+                &mut status.conditions,
+                condition(type_, true, reason, message, Some(ensemble.generation), Time(now)),
+            );
+        }
+        None => condition::clear(&mut status.conditions, type_),
+    }
+}
+
+fn failure(point: &RecoveryPoint) -> Option<(&'static str, String)> {
+    match point.reason.as_deref()? {
+        INCOMPLETE => Some((
+            "ArchiveIncomplete",
+            "the last writes before the hibernation are not in the archived log: keep the volumes, or wake the ensemble until they are archived".to_owned(),
+        )),
+        // The first backup of a new schedule may not be due yet.
+        NO_BACKUP => None,
+        reason => (point.state == RecoveryState::Failing)
+            .then(|| ("RebuildWouldFail", format!("a rebuild would fail: {reason}: {}", point.message))),
+    }
+}
+
+fn mismatch(ensemble: &Ensemble, schedules: &[ZkBackupSchedule]) -> Option<(&'static str, String)> {
+    let (named, first) = (&ensemble.latest()?.destination, schedules.first()?);
+    let has_place = |schedule: &&ZkBackupSchedule| is_same_place(&schedule.spec.template.destination, named);
+    let archiving = schedules.iter().find(|schedule| schedule.spec.log.is_some());
+    let schedule = archiving.or(schedules.iter().find(has_place)).unwrap_or(first);
+    let (name, own) = (schedule.name_any(), &schedule.spec.template.destination);
+    if !has_place(&schedule) {
+        let message = format!(
+            "spec.bootstrap.restore.latest names {}, but ZkBackupSchedule {name} writes to another destination, {}. A rebuild could get old data: name the same destination in both",
+            named.address(),
+            own.address()
+        );
+        Some(("OtherDestination", message))
+    } else if archiving.is_some() && ensemble.until().is_none() {
+        let message = format!(
+            "ZkBackupSchedule {name} archives the log, but a rebuild would lose the writes after the last backup: add until: latest beside spec.bootstrap.restore.latest"
+        );
+        Some(("LogNotReplayed", message))
+    } else {
+        let message = format!(
+            "spec.bootstrap.restore.latest names another age key than ZkBackupSchedule {name}. A rebuild works only while that key opens the backups"
+        );
+        (own.encryption != named.encryption).then_some(("OtherKey", message))
+    }
+}

@@ -1,0 +1,69 @@
+//! Lets the archiver store the writes that this member has acknowledged, before the process stops.
+//!
+//! All members may be stopping, so the archiver can read them without a quorum. The wait is bounded.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::Daemon;
+
+/// Time limit for the wait. The rest of a pod's 30 s is for the clients and for a slow last flush.
+const WAIT_MAX: Duration = Duration::from_secs(15);
+/// The age of a report at which the archiver counts as gone. It reports every second. A member that has not served for as long
+/// does not wait either, because a seal of its state would have a wrong time.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(20);
+
+#[derive(Default)]
+pub(crate) struct LastWrites {
+    /// The last time at which an archiver reported to this member while it served.
+    served: Mutex<Option<Instant>>,
+    awaited_index: Mutex<Option<u64>>,
+}
+
+impl LastWrites {
+    pub(crate) fn on_report_while_serving(&self) {
+        *self.served.lock() = Some(Instant::now());
+    }
+
+    /// The entry for which a stopping member waits. It is `u64::MAX` while clients can still write.
+    pub(crate) fn awaited_index(&self) -> Option<u64> {
+        *self.awaited_index.lock()
+    }
+}
+
+impl Daemon {
+    /// Called at a stop signal. From now on, a working archiver stays with this member.
+    pub(crate) fn announce_stop(&self) {
+        let report = self.log_archive.lock().get(Instant::now());
+        let has_served = self.last_writes.served.lock().is_some_and(|at| at.elapsed() < SILENCE_MAX);
+        if has_served && report.is_some_and(|report| report.heeds_stops && !report.chain.is_empty()) {
+            *self.last_writes.awaited_index.lock() = Some(u64::MAX);
+        }
+    }
+
+    /// Waits until the applied entries are archived. Call this after the last client has left.
+    pub(crate) async fn wait_until_archived(&self) {
+        if self.last_writes.awaited_index().is_none() {
+            return;
+        }
+        let (begun, applied) = (Instant::now(), self.clients.member.status().applied_index.0);
+        *self.last_writes.awaited_index.lock() = Some(applied);
+        loop {
+            let report = self.log_archive.lock().get(Instant::now()).unwrap_or_default();
+            if report.stored_index >= applied {
+                return;
+            }
+            if begun.elapsed() > WAIT_MAX || Duration::from_millis(report.silent_ms) > SILENCE_MAX {
+                return tracing::warn!(
+                    applied,
+                    archived = report.stored_index,
+                    problem = report.problem,
+                    "stopping before the last writes are archived: keep this disk until the archiver has caught up"
+                );
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}
