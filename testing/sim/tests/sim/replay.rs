@@ -171,8 +171,8 @@ fn a_burst_is_kept_for_the_archiver_until_the_log_needs_its_room() {
         let member = world.member(leader);
         let (first, ensemble) = (member.status().applied_index, member.status().identity.ensemble.unwrap());
         member.keep_log_from(first);
-        // The log's quarter has room for about 240 of these writes.
-        for (writes, is_kept) in [(200, true), (200, false)] {
+        // The log's quarter has room for about 180 of these writes.
+        for (writes, is_kept) in [(140, true), (200, false)] {
             for _ in 0..writes {
                 let set =
                     WriteOp::SetData { path: "/".to_owned(), data: Some(vec![7; 900].into()), version: -1 };
