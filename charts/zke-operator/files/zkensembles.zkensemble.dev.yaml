@@ -3463,7 +3463,9 @@ spec:
                     format: date-time
                     type: string
                   reason:
-                    description: The cause in one word, unless the state is Known.
+                    description: >-
+                      The cause of a failure or a doubt in one word. After a hibernation,
+                      ArchiveComplete or ArchiveIncomplete.
                     nullable: true
                     type: string
                   source:

@@ -261,6 +261,9 @@ fn operator(KubernetesStatus { status, is_current }: KubernetesStatus<'_>, now: 
 fn rebuild(point: &RecoveryPoint, is_hibernated: bool, now: Timestamp) -> String {
     let message = &point.message;
     match (&point.time, point.state) {
+        _ if point.reason.as_deref() == Some(RecoveryPoint::COMPLETE) => {
+            format!("a rebuild would bring back all writes up to the hibernation, from {message}")
+        }
         (Some(time), _) if is_hibernated => {
             format!("a rebuild would bring back the state of {:.0}, from {message}", time.0)
         }

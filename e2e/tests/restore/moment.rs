@@ -104,7 +104,7 @@ fn the_chain_survives_a_new_ca_and_hibernation_and_expires_with_its_backups() ->
     scenario.apply(&object("ZkBackupSchedule", "rare", spec))?;
     period(&scenario)?;
     let log = || Ok::<_, anyhow::Error>(scenario.get("zkbackupschedules/rare")?["status"]["log"].take());
-    let (first, chunk) = (log()?, store.s3_keys()?.into_iter().find(|key| key.starts_with("zke-log/")));
+    let (first, chunk) = (log()?, store.s3_keys()?.into_iter().find(|key| key.ends_with(".zkl.age")));
 
     for (hibernate, state) in [(true, "delete"), (false, "create")] {
         ensemble.patch(&json!({"spec": {"hibernate": hibernate}}))?;

@@ -162,15 +162,13 @@ fn a_rebuild_after_a_hibernation_under_load_has_every_acknowledged_write() -> Re
     let acknowledged: u32 = acknowledged.trim().parse()?;
     ensure!(acknowledged >= 5, "only {acknowledged} writes were acknowledged");
 
+    scene.expect("Known", "ArchiveComplete")?;
     scene.original.run("wait deployment/rare-log-archiver --for=delete --timeout=3m")?;
     let (day, copy) = scene.rebuilt_day()?;
     ensure!(day.parse::<u32>()? >= acknowledged, "the copy has {day} of {acknowledged} writes");
     wait_for("the last moment as the recovery point", READY_LIMIT, || {
         let point = scene.original.get("zkensembles/zk")?["status"]["recoveryPoint"].take();
-        ensure!(
-            point["time"] == copy["status"]["origin"]["backup"]["time"] && point["reason"].is_null(),
-            "{point:#}"
-        );
+        ensure!(point["time"] == copy["status"]["origin"]["backup"]["time"], "{point:#}");
         Ok(Some(()))
     })
 }

@@ -15,7 +15,7 @@ pub struct RecoveryPoint {
     pub time: Option<Time>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RecoverySource>,
-    /// The cause in one word, unless the state is Known.
+    /// The cause of a failure or a doubt in one word. After a hibernation, ArchiveComplete or ArchiveIncomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The place of the data, or the cause as a sentence.
@@ -25,6 +25,13 @@ pub struct RecoveryPoint {
     pub warnings: Vec<String>,
     /// Time at which this was written. A later `time` alone is written at most once a minute.
     pub observed_time: Time,
+}
+
+impl RecoveryPoint {
+    /// The reason of a known point that has the last write of a hibernated ensemble.
+    pub const COMPLETE: &str = "ArchiveComplete";
+    /// The reason of a known point that is before that write.
+    pub const INCOMPLETE: &str = "ArchiveIncomplete";
 }
 
 /// Whether the result of a rebuild is known, or it would fail.

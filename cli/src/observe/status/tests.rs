@@ -142,6 +142,11 @@ fn the_recovery_point_is_shown_and_failing_backups_are_something_to_do() {
     let denied = "ZkBackupSchedule nightly does not archive the log: AccessDenied";
     for (mut point, sentence, is_idle) in [
         (json!({"state": "Known", "time": EARLIER}), "a rebuild would lose the last 42s", true),
+        (
+            json!({"state": "Known", "time": EARLIER, "reason": "ArchiveComplete"}),
+            "all writes up to the hibernation",
+            true,
+        ),
         (json!({"state": "Unknown"}), "unknown: the cause", true),
         (json!({"state": "Failing", "warnings": [denied]}), "a rebuild would fail: the cause", false),
     ] {

@@ -149,7 +149,7 @@ fn is_due(
     let Some(last) = last(schedule).filter(|last| last.revision == revision(schedule, observation)) else {
         return true;
     };
-    if observation.hibernates {
+    if observation.hibernates && last.found.is_some() {
         return false;
     }
     let archived = log::verdict(schedule).filter(|known| known.status == "True");

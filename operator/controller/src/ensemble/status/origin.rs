@@ -44,7 +44,7 @@ pub(super) fn next(
         (None, ..) => origin(OriginSource::Empty, "empty"),
         (_, Some(latest), None) => origin(
             OriginSource::Empty,
-            &format!("empty, because {} had no backup for it", latest.destination),
+            &format!("empty, because {} had no backup for it", latest.destination.address()),
         ),
         (_, Some(latest), Some(backup)) => {
             let (archive, made) = (latest.archive(backup), backup.time.0);

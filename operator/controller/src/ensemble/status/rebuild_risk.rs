@@ -6,7 +6,6 @@ use kube::ResourceExt;
 use zke_api::condition::{self, condition};
 use zke_api::{RecoveryPoint, RecoveryState, ZkBackupSchedule, ZkEnsembleStatus};
 
-use crate::ensemble::status::recovery_point::INCOMPLETE;
 use crate::model::ensemble::Ensemble;
 use crate::model::rebuild::{NO_BACKUP, is_same_place};
 
@@ -31,7 +30,7 @@ pub(super) fn report(
 
 fn failure(point: &RecoveryPoint) -> Option<(&'static str, String)> {
     match point.reason.as_deref()? {
-        INCOMPLETE => Some((
+        RecoveryPoint::INCOMPLETE => Some((
             "ArchiveIncomplete",
             "the last writes before the hibernation are not in the archived log: keep the volumes, or wake the ensemble until they are archived".to_owned(),
         )),

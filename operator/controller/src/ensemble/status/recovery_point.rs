@@ -28,8 +28,6 @@ const WRITE_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 const ARCHIVER_START_MAX: SignedDuration = SignedDuration::from_mins(2);
 /// Maximum number of warnings: all those of two schedules.
 const WARNINGS_MAX: usize = 8;
-/// The reason of a point that is known, but before the last writes of a hibernated ensemble.
-pub const INCOMPLETE: &str = "ArchiveIncomplete";
 
 enum Answer {
     Known(Time, RecoverySource, String),
@@ -62,7 +60,7 @@ pub(super) fn next(
     };
     let (state, time, source, reason, message) = match answer {
         Answer::Known(time, source, place) => {
-            let reason = lacks_last_writes(ensemble, rebuild).then(|| INCOMPLETE.to_owned());
+            let reason = end_of_archive(ensemble, rebuild, source).map(str::to_owned);
             let by_hand = if ensemble.latest().is_some() { "" } else { ", with a manual restore" };
             (RecoveryState::Known, Some(time), Some(source), reason, place + by_hand)
         }
@@ -140,7 +138,7 @@ impl Question<'_> {
         let unchecked = |what| {
             Answer::Unknown(
                 "NotCheckedYet",
-                format!("ZkBackupSchedule {name} has not listed {place} {what} yet"),
+                format!("ZkBackupSchedule {name} has not yet listed {place} {what}"),
             )
         };
         let revision = rebuild::revision(self.destination, &self.keys.revision);
@@ -167,6 +165,9 @@ impl Question<'_> {
                 format!("the backup {place}/{}", finding.message),
             );
         };
+        if !schedule.spec.suspend && hibernation(self.ensemble).is_some_and(|since| listed < since) {
+            return unchecked("since the hibernation: keep the volumes");
+        }
         let recorded = chain.filter(|chain| chain.id == *id).map(|chain| chain.until.clone());
         let reports = self.observation.answers.values().filter_map(|answer| answer.log_archive.as_ref());
         let reported = reports
@@ -221,20 +222,30 @@ fn of_failure(RebuildFinding { reason, message, .. }: &RebuildFinding) -> Answer
         Reason::Unknown | Reason::ImageTooOld | Reason::OOMKilled if name != NO_BACKUP => {
             Answer::Unknown("CheckFailed", format!("cannot check the destination: {message}"))
         }
+        Reason::WrongKey => Answer::Failing(
+            name,
+            "no key in the age Secret opens the latest backup or its log: add their key to key.txt, or make a backup with the present key".to_owned(),
+        ),
         _ => Answer::Failing(name, message.clone()),
     }
 }
 
-/// Whether a listing after the hibernation ends before the last write that the operator has seen.
-fn lacks_last_writes(ensemble: &Ensemble, rebuild: &Rebuild) -> bool {
+/// Returns the time at which the present hibernation began.
+fn hibernation(ensemble: &Ensemble) -> Option<&Time> {
+    let operation = ensemble.status.operation.as_ref()?;
+    ensemble.is_in(zke_plan::OperationKind::Hibernate).then_some(&operation.started_at)
+}
+
+/// Says whether the listing after a hibernation has found the last write that the operator has seen.
+fn end_of_archive(ensemble: &Ensemble, rebuild: &Rebuild, source: RecoverySource) -> Option<&'static str> {
     let zxid = |text: &Option<String>| u64::from_str_radix(text.as_deref()?.strip_prefix("0x")?, 16).ok();
-    let lacks = || {
-        let status = rebuild.schedules.iter().find(|it| it.spec.log.is_some())?.status.as_ref()?;
-        let (survey, asleep) = (status.destination.as_ref()?, ensemble.status.operation.as_ref()?);
-        let is_final = ensemble.is_in(zke_plan::OperationKind::Hibernate) && survey.time > asleep.started_at;
-        Some(is_final && zxid(&survey.rebuild.as_ref()?.log.zxid)? < zxid(&ensemble.status.last_zxid)?)
-    };
-    lacks().unwrap_or(false)
+    let since = hibernation(ensemble)?;
+    let status = rebuild.schedules.iter().find(|it| it.spec.log.is_some())?.status.as_ref()?;
+    let survey = status.destination.as_ref().filter(|survey| survey.time >= *since)?;
+    if zxid(&survey.rebuild.as_ref()?.log.zxid)? < zxid(&ensemble.status.last_zxid)? {
+        return Some(RecoveryPoint::INCOMPLETE);
+    }
+    (source == RecoverySource::Log).then_some(RecoveryPoint::COMPLETE)
 }
 
 fn failures(schedule: &ZkBackupSchedule, now: Timestamp) -> Vec<String> {

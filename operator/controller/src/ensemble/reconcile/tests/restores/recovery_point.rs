@@ -113,7 +113,10 @@ async fn the_progress_of_the_archiver_is_written_once_a_minute_and_exported() {
 async fn an_archive_that_lacks_the_last_writes_of_a_hibernated_ensemble_is_reported() {
     let asleep =
         good().await.with_spec(json!({"hibernate": true})).after(3).await.without("pods/").after(2).await;
-    let asleep = asleep.with(ENSEMBLE, json!({"status": {"operation": {"startedAt": LONG_AGO}}}));
+    let asleep = asleep
+        .with(ENSEMBLE, json!({"status": {"operation": {"startedAt": LONG_AGO}}}))
+        .with(SCHEDULE, json!({"status": {"destination": {"time": "2019-01-01T00:00:00Z"}}}));
+    assert_eq!(asleep.point().await, "Unknown NotCheckedYet absent");
     let listing = asleep.scheduled().await;
     let listed = with_attempt(&listing, &survey(&restores(None), &restores(Some("c1"))));
     let listed = listed.with(
@@ -122,8 +125,10 @@ async fn an_archive_that_lacks_the_last_writes_of_a_hibernated_ensemble_is_repor
     );
     let listed = listed.round_of_schedule(SCHEDULE).await.without("jobs/").without("pods/");
     assert_eq!(listed.scheduled().await.count("jobs/"), 0);
+    let failed = listed.with(SCHEDULE, json!({"status": {"destination": {"found": null}}}));
+    assert_eq!(failed.scheduled().await.count("jobs/"), 1);
     for (zxid, expected) in
-        [("0x1", "Known Log absent"), ("0x2", "Known ArchiveIncomplete ArchiveIncomplete")]
+        [("0x1", "Known ArchiveComplete absent"), ("0x2", "Known ArchiveIncomplete ArchiveIncomplete")]
     {
         assert_eq!(listed.with(ENSEMBLE, json!({"status": {"lastZxid": zxid}})).point().await, expected);
     }
