@@ -49,9 +49,11 @@ impl Faults<'_, '_> {
                 &json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}),
             )
         };
+        // The damage below must not reach this schedule, because it stays.
+        let own = json!({"persistentVolumeClaim": {"claimName": "vault", "subPath": "regular"}});
         let schedule = json!({
             "ensembleRef": {"name": NAME}, "schedule": "0 0 29 2 *", "immediate": true,
-            "template": {"destination": destination, "deadlineSeconds": 10, "deletionPolicy": "Retain"},
+            "template": {"destination": own, "deadlineSeconds": 10, "deletionPolicy": "Retain"},
         });
         apply("zkensemble.dev/v1alpha1", "ZkBackupSchedule", "regular", schedule)?;
         self.alerts.expect("the volume for scheduled backups is missing")?;

@@ -50,7 +50,7 @@ pub enum State {
     /// The servers cannot list a destination.
     Unsupported(JobFailure),
     Running,
-    Ended(Survey, Result<Vec<Period>, JobFailure>),
+    Ended(Box<Survey>, Result<Vec<Period>, JobFailure>),
 }
 
 impl State {
@@ -79,7 +79,7 @@ impl State {
                 found: None,
                 rebuild: None,
             };
-            Self::Ended(survey, Err(job_failure(error.reason(), error.chain())))
+            Self::Ended(Box::new(survey), Err(job_failure(error.reason(), error.chain())))
         })
     }
 
@@ -149,7 +149,10 @@ fn is_due(
     let Some(last) = last(schedule).filter(|last| last.revision == revision(schedule, observation)) else {
         return true;
     };
-    if observation.hibernates && last.found.is_some() {
+    // A repair at the destination, such as the removal of a damaged file, is noticed only by another listing.
+    let refusal = last.rebuild.as_ref().and_then(|check| check.backup.reason.as_deref());
+    let has_failed = last.found.is_none() || refusal.map(Reason::parse) == Some(Reason::LatestUnclear);
+    if observation.hibernates && !has_failed {
         return false;
     }
     let archived = log::verdict(schedule).filter(|known| known.status == "True");
@@ -162,7 +165,7 @@ fn is_due(
     let removes = !expired.is_empty()
         || observation.others.iter().any(|backup| backup.metadata.deletion_timestamp.is_some());
     let after_failure = if schedule.spec.log.is_some() { AFTER_FAILURE_WITH_LOG } else { AFTER_FAILURE };
-    let interval = if last.found.is_some() { INTERVAL } else { after_failure };
+    let interval = if has_failed { after_failure } else { INTERVAL };
     // A period is listed only after the log has reached its backup, which is usually at the next chunk.
     let unlisted = observation.log.chain_without_period(schedule);
     let base = success.filter(|start| unlisted.is_some_and(|chain| start.0 >= chain.since.0));
@@ -190,7 +193,10 @@ async fn observe(
             Some(mut listed) => {
                 survey.rebuild = rebuild::reported(observation, listed.rebuild.take());
                 let periods = listed.periods.iter().map(period).collect();
-                return Ok(State::Ended(Survey { found: Some(found(*listed)), ..survey }, Ok(periods)));
+                return Ok(State::Ended(
+                    Box::new(Survey { found: Some(found(*listed)), ..survey }),
+                    Ok(periods),
+                ));
             }
             None => job_failure("ReportMissing", "the report of the Job was deleted with its pod"),
         },
@@ -205,7 +211,7 @@ async fn observe(
         }
     };
     survey.rebuild = rebuild::failed(observation, &failure);
-    Ok(State::Ended(survey, Err(failure)))
+    Ok(State::Ended(Box::new(survey), Err(failure)))
 }
 
 fn found(listed: zke_report::Survey) -> FoundBackups {

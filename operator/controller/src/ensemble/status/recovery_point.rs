@@ -105,11 +105,14 @@ fn follows_backups(ensemble: &Ensemble) -> bool {
 }
 
 impl Question<'_> {
+    /// The schedules that use the destination with the same credentials.
+    fn observers(&self) -> impl Iterator<Item = &ZkBackupSchedule> {
+        let schedules = self.rebuild.schedules.iter();
+        schedules.filter(|it| rebuild::is_same_access(&it.spec.template.destination, self.destination))
+    }
+
     fn answer(&self) -> Answer {
-        let observes = |schedule: &&ZkBackupSchedule| {
-            rebuild::is_same_access(&schedule.spec.template.destination, self.destination)
-        };
-        let schedule = self.rebuild.schedules.iter().filter(observes).min_by_key(|it| it.spec.log.is_none());
+        let schedule = self.observers().min_by_key(|it| it.spec.log.is_none());
         let of_backup = || self.of_backup(self.rebuild.last_backup.as_ref()?);
         let place = self.destination.address();
         let Some(schedule) = schedule else {
@@ -202,9 +205,12 @@ impl Question<'_> {
         let of_backup =
             ended.max_by_key(|it| it.completion_time.clone()).and_then(|it| failed(&it.conditions, READY));
         let is_archiving = find(&status.conditions, LOG_ARCHIVED, "True").is_some();
-        let verified = status.last_verification.as_ref().map(|last| &last.backup);
-        let damage = failed(&status.conditions, VERIFIED).filter(|(reason, _)| {
-            verified == status.last_successful_backup.as_ref()
+        // The latest backup can be that of another schedule with the same destination.
+        let statuses = self.observers().filter_map(|schedule| schedule.status.as_ref());
+        let newest = statuses.max_by_key(|it| it.last_successful_time.clone()).unwrap_or(status);
+        let verified = newest.last_verification.as_ref().map(|last| &last.backup);
+        let damage = failed(&newest.conditions, VERIFIED).filter(|(reason, _)| {
+            verified == newest.last_successful_backup.as_ref()
                 && (matches!(reason, Corrupt | ChecksumMismatch | MemoryTooSmall)
                     || replays && *reason == DigestMismatch)
         });

@@ -27,7 +27,7 @@ impl State {
                 let said = holds(UNMANAGED_BACKUPS, &failure.reason, message);
                 condition::set(conditions, Condition { status: "Unknown".to_owned(), ..said });
             }
-            Self::Ended(Survey { found: Some(found), .. }, Ok(periods)) => {
+            Self::Ended(survey, Ok(periods)) if let Some(found) = &survey.found => {
                 status.log.iter_mut().for_each(|log| log.periods.clone_from(periods));
                 for (type_, count, reason, message) in [
                     (UNMANAGED_BACKUPS, found.unmanaged, "NotInRetention", unmanaged(schedule, found)),
@@ -50,7 +50,7 @@ impl State {
             known.observed_generation = generation;
         }
         if let Self::Ended(survey, _) = self {
-            status.destination = Some(survey.clone());
+            status.destination = Some(Survey::clone(survey));
         }
     }
 }

@@ -69,7 +69,6 @@ fn restores(backup: &Listed) -> Prospect {
     Prospect::Restores { path: backup.path.clone(), chain: None, time_ms: backup.created_ms, zxid }
 }
 
-#[expect(clippy::boxed_local, reason = "it is the error of an Outcome")]
 fn fails(failure: Box<Failure>) -> Prospect {
     let Failure { reason, mut message, .. } = *failure;
     message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));

@@ -60,6 +60,12 @@ async fn the_point_holds_only_for_the_destination_and_the_secrets_that_were_trie
     let damaged =
         json!({"type": "Verified", "status": "False", "reason": "Corrupt", "lastTransitionTime": LONG_AGO});
     let verified = json!({"backup": good.store.objects[SCHEDULE]["status"]["lastSuccessfulBackup"], "completionTime": LONG_AGO});
+    let mut second = good.store.objects[SCHEDULE].clone();
+    (second["metadata"]["name"], second["spec"]["log"]) = (json!("second"), json!(null));
+    second["status"] = json!({
+        "conditions": [damaged], "lastVerification": {"backup": "newer", "completionTime": LONG_AGO},
+        "lastSuccessfulBackup": "newer", "lastSuccessfulTime": "2100-01-01T00:00:00Z",
+    });
     let failed = |reason: &str| json!({"result": "Failed", "reason": reason});
     for (cluster, expected) in [
         (good.clone(), "Known Log absent"),
@@ -80,6 +86,7 @@ async fn the_point_holds_only_for_the_destination_and_the_secrets_that_were_trie
         (good.surveyed(&json!({"result": "Succeeded", "survey": {}})).await, "Unknown CheckFailed absent"),
         (good.surveyed(&survey(&json!("noBackup"), &json!("noBackup"))).await, "Failing NoBackup absent"),
         (good.answering(problem).scheduled().await, "Failing StoreUnreachable RebuildWouldFail"),
+        (good.with("zkbackupschedules/second", second), "Failing Corrupt RebuildWouldFail"),
         (good.with(SCHEDULE, new_chain), "Unknown NotCheckedYet absent"),
         (
             good.with(SCHEDULE, json!({"status": {"conditions": [damaged], "lastVerification": verified}})),
