@@ -129,7 +129,7 @@ impl Reconciler for Schedules {
         // A failure to write the finalizer must not stop the backups, so it is reported with them.
         let finalizer =
             when_deleted::follow(&context.client, &mut run.schedule, policy, &ensemble_name).await;
-        match run.once(finalizer.as_ref().err().filter(|error| !error.is_transient())).await {
+        match Box::pin(run.once(finalizer.as_ref().err().filter(|error| !error.is_transient()))).await {
             Err(error) if error.is_transient() => {
                 tracing::info!(
                     schedule = run.schedule.name_any(),
