@@ -11,3 +11,4 @@ pub mod rebuild;
 pub mod restores;
 pub mod update_policy;
 pub mod when_deleted;
+pub mod zxid;

@@ -38,6 +38,7 @@ use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::image;
 use crate::model::ownership::Ownership;
+use crate::model::zxid::read_zxid;
 
 /// Annotation on a restore Job: the result of [`target`] when the Job was created. After the spec is corrected, the
 /// member gets another pod or a larger volume, and the Job is replaced too.
@@ -501,8 +502,7 @@ async fn known_epoch(client: &Client, ensemble: &Ensemble, ensemble_id: &str) ->
 fn epoch_of(ensemble: &serde_json::Value, ensemble_id: &str) -> Option<u32> {
     let status = ensemble.get("status")?;
     let zxid = status.get("lastZxid").filter(|_| status["ensembleID"] == ensemble_id)?.as_str()?;
-    let zxid = u64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok()?;
-    u32::try_from(zxid >> 32).ok()
+    u32::try_from(read_zxid(zxid)? >> 32).ok()
 }
 
 async fn jobs_of(client: &Client, ensemble: &Ensemble) -> Result<BTreeMap<String, Job>, Error> {

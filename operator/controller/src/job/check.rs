@@ -17,7 +17,7 @@ pub async fn image(client: &Client, ensemble: &Ensemble) -> Result<String, Error
     if !ensemble.is_initialized() {
         return Ok(wanted);
     }
-    let pods = objects::running_members(client, ensemble).await?;
+    let pods = objects::running_members(client, &ensemble.names.namespace, &ensemble.names.name).await?;
     let mut images = pods.into_iter().filter_map(|pod| objects::server(&pod.spec?)?.image.clone());
     Ok(images.find(|image| *image != wanted).unwrap_or(wanted))
 }

@@ -12,6 +12,7 @@ use crate::job::{CONTAINER, eviction};
 use crate::kubernetes::apply::post_params;
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
+use crate::model::names;
 use crate::model::pod_ids::PodIds;
 
 pub async fn job(client: &Client, namespace: &str, name: &str) -> Result<Option<Job>, Error> {
@@ -35,24 +36,15 @@ pub async fn member(client: &Client, ensemble: &Ensemble, name: &str) -> Result<
     Ok(found.items.into_iter().next())
 }
 
-/// The pods of the members that run.
-pub async fn running_members(client: &Client, ensemble: &Ensemble) -> Result<Vec<Pod>, Error> {
-    let names = &ensemble.names;
-    let api: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
-    let labelled = ListParams::default().labels(&format!("{NAME_LABEL}={}", names.name));
-    let is_member = |pod: &Pod| {
-        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        names.pod_ordinal(&pod.name_any()).is_some() && phase == Some("Running")
-    };
-    pages::list(&api, &labelled, is_member).await.map_err(Error::kubernetes("listing the pods"))
-}
-
-/// Whether a member of this ensemble still runs. The ZkEnsemble may be deleted already.
-pub async fn has_running_member(client: &Client, namespace: &str, ensemble: &str) -> Result<bool, Error> {
+/// The pods of the members that run. The ZkEnsemble may be deleted already.
+pub async fn running_members(client: &Client, namespace: &str, ensemble: &str) -> Result<Vec<Pod>, Error> {
     let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let labelled = ListParams::default().labels(&format!("{NAME_LABEL}={ensemble}"));
-    let runs = |pod: &Pod| pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running");
-    Ok(!pages::list(&api, &labelled, runs).await.map_err(Error::kubernetes("listing the pods"))?.is_empty())
+    let is_member = |pod: &Pod| {
+        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+        names::pod_ordinal(ensemble, &pod.name_any()).is_some() && phase == Some("Running")
+    };
+    pages::list(&api, &labelled, is_member).await.map_err(Error::kubernetes("listing the pods"))
 }
 
 /// The ensemble, unless it is being deleted.

@@ -9,6 +9,7 @@ use zke_plan::backup::JobState;
 use zke_report::{Reason, Report, ZooKeeper};
 
 use crate::job::CONTAINER;
+use crate::model::zxid::read_zxid;
 
 /// The reason why there is no archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,8 +101,7 @@ pub fn artifact(pods: &[Pod], path: &str, ensemble_id: &str) -> Result<Artifact,
 /// Returns the position of the ZooKeeper server that a Job has read.
 pub fn position(report: &Report) -> Option<Position> {
     let ZooKeeper { epoch, zxid, accepted_epoch } = report.zookeeper.clone()?;
-    let zxid = u64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok()?;
-    Some(Position { epoch, zxid, accepted_epoch })
+    Some(Position { epoch, zxid: read_zxid(&zxid)?, accepted_epoch })
 }
 
 /// Returns the report of a successful attempt. The status of its Job follows about two seconds later.

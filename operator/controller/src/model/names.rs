@@ -19,6 +19,11 @@ pub const ADMIN_PORT: (&str, i32) = ("admin", 2889);
 pub const HTTP_PORT: (&str, i32) = ("http", 8080);
 pub const METRICS_PORT: (&str, i32) = ("metrics", 7000);
 
+/// The ordinal of a pod of the ensemble with this name.
+pub fn pod_ordinal(ensemble: &str, pod: &str) -> Option<u32> {
+    ordinal(pod.strip_prefix(ensemble)?)
+}
+
 /// The names of one ensemble's objects.
 #[derive(Clone, Debug)]
 pub struct Names {
@@ -188,7 +193,7 @@ impl Names {
 
     /// The ordinal of a pod of this ensemble.
     pub fn pod_ordinal(&self, pod: &str) -> Option<u32> {
-        ordinal(pod.strip_prefix(&self.name)?)
+        pod_ordinal(&self.name, pod)
     }
 
     pub fn claim_ordinal(&self, claim: &str) -> Option<u32> {

@@ -115,10 +115,11 @@ async fn step(client: &Client, schedule: &ZkBackupSchedule, now: Timestamp) -> R
     }
     let name = &spec.ensemble_ref.name;
     // Stopping members wait until their last writes are archived.
-    let stop_last = async |ending, ended| match objects::has_running_member(client, &namespace, name).await? {
-        true => Ok(ending),
-        false => stop(ended).await,
-    };
+    let stop_last =
+        async |ending, ended| match !objects::running_members(client, &namespace, name).await?.is_empty() {
+            true => Ok(ending),
+            false => stop(ended).await,
+        };
     let Some(ensemble) = objects::ensemble(client, &namespace, name).await? else {
         let missing = || stopped("EnsembleMissing", &format!("there is no ZkEnsemble {name}"));
         return stop_last(missing(), missing()).await;
@@ -188,7 +189,7 @@ async fn newest_report(
     url: Option<String>,
 ) -> Result<Option<LogArchive>, Error> {
     let identity = secrets::identity(client, ensemble).await?;
-    let pods = objects::running_members(client, ensemble).await?;
+    let pods = objects::running_members(client, &ensemble.names.namespace, &ensemble.names.name).await?;
     let reports = pods.iter().map(|pod| async {
         let address = pod.status.as_ref()?.pod_ip.as_ref()?;
         Member::ask(&ensemble.names, &pod.name_any(), address, &identity).await.ok()?.1.log_archive

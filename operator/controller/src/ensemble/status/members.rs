@@ -10,6 +10,7 @@ use zke_plan::{EnsembleId, MemberId};
 use crate::ensemble::observe::Observation;
 use crate::ensemble::status::diagnosis;
 use crate::model::ensemble::Ensemble;
+use crate::model::zxid::read_zxid;
 
 /// Writes the member counts, the leader and its progress to the status. `cut_off` are members whose pods are Ready but
 /// do not answer the operator.
@@ -159,8 +160,4 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 
 fn uid<K: Resource>(object: &K) -> Option<String> {
     object.meta().uid.clone()
-}
-
-pub(super) fn read_zxid(text: &str) -> Option<u64> {
-    u64::from_str_radix(text.strip_prefix("0x")?, 16).ok()
 }

@@ -20,6 +20,7 @@ use crate::ensemble::observe::rebuild::Rebuild;
 use crate::job::destination::Keys;
 use crate::model::ensemble::Ensemble;
 use crate::model::rebuild::{self, LOG_PAUSES, NO_BACKUP};
+use crate::model::zxid::read_zxid;
 use crate::text::shortened;
 
 /// The shortest time between two writes of a point that has only advanced.
@@ -244,7 +245,7 @@ fn hibernation(ensemble: &Ensemble) -> Option<&Time> {
 
 /// Says whether the listing after a hibernation has found the last write that the operator has seen.
 fn end_of_archive(ensemble: &Ensemble, rebuild: &Rebuild, source: RecoverySource) -> Option<&'static str> {
-    let zxid = |text: &Option<String>| u64::from_str_radix(text.as_deref()?.strip_prefix("0x")?, 16).ok();
+    let zxid = |text: &Option<String>| read_zxid(text.as_deref()?);
     let since = hibernation(ensemble)?;
     let status = rebuild.schedules.iter().find(|it| it.spec.log.is_some())?.status.as_ref()?;
     let survey = status.destination.as_ref().filter(|survey| survey.time >= *since)?;

@@ -8,9 +8,9 @@ use zke_plan::{EnsembleId, JobState, Operation, OperationKind, Step};
 
 use crate::ensemble::observe::Observation;
 use crate::ensemble::restore::in_place::{InPlace, Request};
-use crate::ensemble::status::members::read_zxid;
 use crate::model::ensemble::{Ensemble, HISTORY_MAX};
 use crate::model::restores::{object_name, token};
+use crate::model::zxid::read_zxid;
 use crate::text::shortened;
 
 pub(super) fn record(
