@@ -35,6 +35,8 @@ pub struct Observed {
     pub foreign_claims: BTreeSet<u32>,
     /// The disks whose process answered.
     pub disks: BTreeMap<u32, Disk>,
+    /// The members whose tree is too large for their memory.
+    pub full_memory: BTreeSet<u32>,
     /// The leader's view, after its read barrier.
     pub leader: Option<Leader>,
     pub budget: Budget,

@@ -96,6 +96,8 @@ pub enum Reason {
     CanaryFailed,
     /// Kubernetes would refuse the next pod of a member.
     PodRefused,
+    /// The tree is too large for the memory of this updated member, while members that are not updated have room.
+    UpdateFillsMemory { ordinal: u32 },
     /// The addresses of these voters do not match `spec.clusterDomain`, and are not changed.
     ClusterDomainDiffers { ordinals: Vec<u32> },
 }
@@ -152,6 +154,7 @@ impl Reason {
             Self::Renewing { .. } => "Renewing",
             Self::CanaryFailed => "CanaryFailed",
             Self::PodRefused => "PodRefused",
+            Self::UpdateFillsMemory { .. } => "UpdateFillsMemory",
             Self::ClusterDomainDiffers { .. } => "ClusterDomainDiffers",
         }
     }
@@ -190,6 +193,7 @@ impl Reason {
                 | Self::SourceChanged
                 | Self::CanaryFailed
                 | Self::PodRefused
+                | Self::UpdateFillsMemory { .. }
                 | Self::ClusterDomainDiffers { .. }
         )
     }
@@ -357,6 +361,10 @@ impl fmt::Display for Reason {
             ),
             Self::PodRefused => formatter.write_str(
                 "no member is stopped for this change, because Kubernetes would refuse its new pod: correct the spec, or the rule that is named here",
+            ),
+            Self::UpdateFillsMemory { ordinal } => write!(
+                formatter,
+                "the update has stopped, because the tree is too large for the memory of the updated member {ordinal}, and a second full member could stop all creates: raise spec.resources.limits.memory or memoryLimitInKb, delete znodes, or revert the change",
             ),
             Self::ClusterDomainDiffers { ordinals } => write!(
                 formatter,

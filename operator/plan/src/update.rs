@@ -106,6 +106,18 @@ impl Victim<'_> {
         }
     }
 
+    /// Returns an updated member whose memory is full, if this member still has room and could lose it too. Writes are
+    /// refused once a majority is full.
+    fn full_example(&self, observed: &Observed) -> Option<u32> {
+        let is_updated = |ordinal: &u32| {
+            observed.pods.get(ordinal).is_some_and(|pod| pod.revision == observed.update_revision)
+        };
+        let could_fill = !self.is_broken(observed)
+            && !observed.full_memory.contains(&self.ordinal)
+            && matches!(self.resize(), Resize::Impossible | Resize::Possible);
+        observed.full_memory.iter().copied().find(is_updated).filter(|_| could_fill)
+    }
+
     /// Returns the reason why this restart must wait. Only restarts of healthy members wait, and never after a failed
     /// update.
     fn hold(&self, observed: &Observed, desired: &Desired) -> Option<Hold> {
@@ -121,6 +133,9 @@ pub(crate) fn held_update(observed: &Observed, desired: &Desired, leader: &Leade
         || victims(observed, leader).any(|victim| victim.is_kept(observed))
     {
         return Some(Reason::PodRefused);
+    }
+    if let Some(ordinal) = victims(observed, leader).find_map(|victim| victim.full_example(observed)) {
+        return Some(Reason::UpdateFillsMemory { ordinal });
     }
     let hold = victims(observed, leader).find_map(|victim| victim.hold(observed, desired))?;
     Some(match failed_resize(observed, leader) {
@@ -143,6 +158,7 @@ fn due_victims<'a>(
     let may_lower = failed_resize(observed, leader).is_none();
     victims(observed, leader)
         .filter(|victim| victim.hold(observed, desired).is_none() && !victim.is_kept(observed))
+        .filter(|victim| victim.full_example(observed).is_none())
         .filter(move |victim| may_lower || victim.resize() != Resize::Possible)
 }
 
@@ -157,8 +173,8 @@ fn victims<'a>(observed: &'a Observed, leader: &'a Leader) -> impl Iterator<Item
     })
 }
 
-/// Chooses the next voter: first members that do not work, then followers that are not ready, then the follower that
-/// is furthest behind, and the leader last. A follower whose resize has failed is restarted with the template before
+/// Chooses the next voter: first members that do not work, then followers whose memory is full or that are not
+/// ready, then the follower that is furthest behind, and the leader last. A follower whose resize has failed is restarted with the template before
 /// others are resized.
 fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Leader) -> Option<Victim<'a>> {
     // While voters change, only the pod of a member that does not work is removed. An ensemble with two voters needs
@@ -173,7 +189,17 @@ fn next_victim<'a>(observed: &'a Observed, desired: &'a Desired, leader: &'a Lea
         );
         let matched = leader.members.get(&victim.member_id).map_or(0, |member| member.matched_index);
         let is_ready = victim.pod.state == PodState::Settled;
-        (victim.works, !has_begun, leads, is_resizable, is_ready, matched, u32::MAX - victim.ordinal)
+        let has_room = !observed.full_memory.contains(&victim.ordinal);
+        (
+            victim.works,
+            !has_begun,
+            leads,
+            has_room,
+            is_resizable,
+            is_ready,
+            matched,
+            u32::MAX - victim.ordinal,
+        )
     })
 }
 

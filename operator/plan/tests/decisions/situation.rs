@@ -50,6 +50,7 @@ impl Situation {
             update_revision: Some(revision(NEW)),
             put_back: false,
             refusal: None,
+            full_memory: BTreeSet::new(),
             search: zke_plan::Search::Absent,
             archive_check: JobState::Absent,
             restore: JobState::Absent,

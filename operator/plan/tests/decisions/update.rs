@@ -575,3 +575,22 @@ fn a_blank_member_does_not_prove_a_template_for_the_last_running_voter() {
     s.with(|s| s.observed.late = [0, 1, 2].into())
         .acts(Step::PutBack { failed: revision(NEW), good: revision(OLD) });
 }
+
+#[test]
+fn an_update_stops_at_the_first_member_whose_memory_it_fills() {
+    let full = |old: std::ops::Range<u32>, full: &[u32]| {
+        updating(3, old).with(|s| s.observed.full_memory = full.iter().copied().collect())
+    };
+    let resized = |resize| {
+        full(0..2, &[2]).with(|s| s.observed.pods.range_mut(..2).for_each(|(_, pod)| pod.resize = resize))
+    };
+    for stopped in [Resize::Impossible, Resize::Possible] {
+        // The operation ends, so that it holds up no other ensemble.
+        resized(stopped).acts(Step::Finish { replicas: 3, config_index: 40 });
+        resized(stopped).with(|s| s.operation = None).waits(Reason::UpdateFillsMemory { ordinal: 2 });
+    }
+    resized(Resize::Harmless).acts(Step::ResizePod { ordinal: 1, uid: format!("{OLD}-1") });
+    // Members that are full already have nothing to lose, and are the first to try a corrected spec.
+    full(0..2, &[0, 1, 2]).acts(evict(1));
+    full(0..3, &[1]).acts(evict(1));
+}

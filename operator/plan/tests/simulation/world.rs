@@ -293,6 +293,7 @@ impl World {
             update_revision: self.update_revision(),
             put_back: self.stands_in().is_some(),
             refusal: None,
+            full_memory: BTreeSet::new(),
             search: self.seen_search(),
             archive_check: self.seen_check(),
             restore: self.seen_restore(),

@@ -67,6 +67,12 @@ impl Observation {
                 .iter()
                 .filter_map(|(ordinal, answer)| Some((*ordinal, observed_disk(answer)?)))
                 .collect(),
+            full_memory: self
+                .answers
+                .iter()
+                .filter(|(_, answer)| answer.low_on_space && answer.short_of() == v1::Medium::Memory)
+                .map(|(ordinal, _)| *ordinal)
+                .collect(),
             leader: self.leader.as_ref().and_then(|(_, answer)| observed_leader(ensemble, answer)),
             budget: self.observed_budget(),
             pods: self.pods.iter().map(|(ordinal, pod)| (*ordinal, seen_pod(*ordinal, pod))).collect(),
