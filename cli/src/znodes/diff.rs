@@ -134,7 +134,7 @@ impl Difference {
         }
         let node = |content: &Content| {
             let mut node = Node::new(path.clone(), content.data.clone());
-            node.acl = entries(content);
+            node.set_acl(entries(content));
             node
         };
         let (backup, live) = (backup.as_ref().map(node), live.as_ref().map(node));

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::UserMessageFormatter;
 use zke_wire::{Acl, Id, perms};
 
@@ -42,8 +42,13 @@ pub struct Node {
     #[serde(skip_serializing_if = "Option::is_none")]
     data_base64: Option<String>,
     /// The ACL. If it is absent, a new node is open to everybody, and an existing one keeps its ACL.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub acl: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "stated")]
+    acl: Option<Vec<String>>,
+}
+
+/// Reads a field that is present. A field without a value is an empty list.
+fn stated<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Vec<String>>, D::Error> {
+    Ok(Some(Option::deserialize(field)?.unwrap_or_default()))
 }
 
 impl Document {
@@ -67,7 +72,10 @@ impl Document {
     }
 
     fn contains(&self, character: char) -> bool {
-        let texts = self.nodes.iter().flat_map(|node| node.acl.iter().chain(&node.data).chain([&node.path]));
+        let texts = self
+            .nodes
+            .iter()
+            .flat_map(|node| node.acl.iter().flatten().chain(&node.data).chain([&node.path]));
         texts.chain([&self.root]).any(|text| text.contains(character))
     }
 
@@ -124,7 +132,20 @@ impl Node {
         let data =
             bytes.as_ref().and_then(|bytes| str::from_utf8(bytes).ok()).filter(is_text).map(str::to_owned);
         let data_base64 = bytes.filter(|_| data.is_none()).map(|bytes| BASE64_STANDARD.encode(bytes));
-        Self { path, data, data_base64, acl: Vec::new() }
+        Self { path, data, data_base64, acl: None }
+    }
+
+    pub fn set_acl(&mut self, entries: Vec<String>) {
+        self.acl = Some(entries).filter(|entries| !entries.is_empty());
+    }
+
+    /// Returns the ACL, which is empty if the document has none.
+    pub fn acl(&self) -> Result<Vec<Acl>> {
+        ensure!(
+            self.acl.as_ref().is_none_or(|acl| !acl.is_empty()),
+            "its acl is empty: list who may use the node, or remove the field to leave a new node open to everybody"
+        );
+        self.acl.iter().flatten().map(|entry| parse_acl(entry)).collect()
     }
 
     pub fn bytes(&self) -> Result<Option<Bytes>> {
@@ -216,6 +237,21 @@ mod tests {
             let message = Document::parse(&file).unwrap_err().to_string();
             assert!(message.contains(cause), "{}: {message}", file.escape_ascii());
             assert!(!message.contains("Options") && !message.contains("secret"), "{message}");
+        }
+    }
+
+    #[test]
+    fn an_empty_acl_is_not_taken_for_a_missing_one() {
+        let acl = |field: &str| {
+            Document::parse(format!("root: /a\nnodes:\n- path: /a\n{field}").as_bytes()).unwrap().nodes[0]
+                .acl()
+        };
+        assert_eq!(
+            (acl("").unwrap(), acl("  acl: [world:anyone:cdrwa]").unwrap()),
+            (Vec::new(), vec![Acl::open()])
+        );
+        for field in ["  acl: []", "  acl:\n  # - sasl:ann:r"] {
+            assert!(acl(field).unwrap_err().to_string().contains("its acl is empty"), "{field}");
         }
     }
 

@@ -14,7 +14,7 @@ use zke_wire::path::parent;
 use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
 use super::changes::{Action, Change, Run};
-use super::document::{Document, Node, acl_text, parse_acl};
+use super::document::{Document, Node, acl_text};
 use super::saved::Part;
 use super::source::{Readable, Source};
 use super::walk::{read_each, tree_order, walk};
@@ -131,7 +131,7 @@ impl Subtree {
             )));
         }
         let mut node = Node::new(path, data);
-        node.acl = acl.iter().map(acl_text).collect();
+        node.set_acl(acl.iter().map(acl_text).collect());
         Ok(node)
     }
 }
@@ -180,8 +180,8 @@ impl Rules {
             let path = path(&format!("{}{rest}/", to.trim_end_matches('/')))
                 .map_err(|_| anyhow!("its path is not valid"))?;
             ensure!(seen.insert(path.clone()), "it appears twice");
-            let acl = node.acl.iter().filter(|_| !self.no_acl).map(|entry| parse_acl(entry));
-            Ok(DesiredNode { path, data: node.bytes()?, acl: acl.collect::<Result<_>>()? })
+            let acl = if self.no_acl { Vec::new() } else { node.acl()? };
+            Ok(DesiredNode { path, data: node.bytes()?, acl })
         };
         let wanted = document
             .nodes

@@ -219,7 +219,7 @@ impl Change {
 impl Serialize for Change {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut node = Node::new(self.path.clone(), self.data.clone());
-        node.acl.clone_from(&self.acl);
+        node.set_acl(self.acl.clone());
         let mut fields = json!({
             "time": Moment::Time(self.time_ms).to_string(),
             "zxid": self.zxid.to_string(),
