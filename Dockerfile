@@ -27,7 +27,8 @@ RUN --mount=type=cache,id=zkensemble-crates,target=/usr/local/cargo/registry,sha
     for program in $PROGRAMS; do \
         install -D "/target/$host/$folder/$program" "/image/$program/usr/local/bin/$program"; \
     done
-# The server also gets the folders and the health check of the official zookeeper image.
+# The server also gets the folders and the health check of the official zookeeper image, and the folders of
+# Bitnami's and Confluent's. A new volume that is mounted at one of them gets its mode.
 RUN set -e; \
     for program in $PROGRAMS; do \
         cd "/image/$program"; \
@@ -36,12 +37,17 @@ RUN set -e; \
         printf 'root:x:0:0:root:/root:/sbin/nologin\nzkensemble:x:10001:10001::/:/sbin/nologin\n' > etc/passwd; \
         printf 'root:x:0:\nzkensemble:x:10001:\n' > etc/group; \
         printf 'hosts: files dns\n' > etc/nsswitch.conf; \
-        if [ "$program" = zkd ]; then mkdir -m 777 data datalog; ln -s zkd usr/local/bin/zkServer.sh; fi; \
+        if [ "$program" = zkd ]; then \
+            mkdir -m 755 var var/lib; \
+            mkdir -m 777 data datalog bitnami bitnami/zookeeper bitnami/zookeeper/data var/lib/zookeeper var/lib/zookeeper/data; \
+            ln -s zkd usr/local/bin/zkServer.sh; \
+        fi; \
     done
 
 FROM scratch AS zke-operator
 COPY --from=build /image/zke-operator/ /
 ENV PATH=/usr/local/bin:/usr/bin:/bin
+EXPOSE 8080
 WORKDIR /
 USER 10001:10001
 ENTRYPOINT ["/usr/local/bin/zke-operator"]
@@ -51,6 +57,8 @@ COPY --from=build /image/zkd/ /
 ENV PATH=/usr/local/bin:/usr/bin:/bin
 ENV ZOO_DATA_DIR=/data
 VOLUME ["/data", "/datalog"]
+# The port between servers is left out, because `docker run --publish-all` would open it.
+EXPOSE 2181 8080
 WORKDIR /
 USER 10001:10001
 ENTRYPOINT ["/usr/local/bin/zkd"]

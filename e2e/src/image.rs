@@ -35,6 +35,7 @@ pub struct Image {
     entrypoint: Vec<String>,
     env: Vec<String>,
     volumes: Vec<String>,
+    ports: Vec<u16>,
     files: Vec<Entry>,
 }
 
@@ -81,6 +82,7 @@ impl Image {
             entrypoint: vec![entrypoint.to_owned()],
             env: vec!["PATH=/usr/local/bin:/usr/bin:/bin".to_owned()],
             volumes: Vec::new(),
+            ports: Vec::new(),
             files: Vec::new(),
         };
         let user = format!("zkensemble:x:{USER_ID}:{USER_ID}::/:/sbin/nologin");
@@ -126,7 +128,18 @@ impl Image {
     /// Adds a folder that Docker keeps when it replaces the container. Every user may write to it.
     pub fn volume(mut self, path: &str) -> Self {
         self.volumes.push(path.to_owned());
+        self.open_folder(path)
+    }
+
+    /// Adds a folder to which every user may write. A new volume that Docker mounts there gets the same mode.
+    pub fn open_folder(self, path: &str) -> Self {
         self.entry(path, 0o777, Content::Folder)
+    }
+
+    /// Declares a TCP port.
+    pub fn port(mut self, port: u16) -> Self {
+        self.ports.push(port);
+        self
     }
 
     pub fn text(self, path: &str, text: &str) -> Self {
@@ -188,6 +201,7 @@ impl Image {
                 "Entrypoint": self.entrypoint,
                 "Env": self.env,
                 "Volumes": self.volumes.iter().map(|path| (path, json!({}))).collect::<Value>(),
+                "ExposedPorts": self.ports.iter().map(|port| (format!("{port}/tcp"), json!({}))).collect::<Value>(),
                 "WorkingDir": "/",
             },
             "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{layer}")]},

@@ -39,13 +39,22 @@ pub fn build(checkout: &Checkout, profile: Profile, progress: &Progress) -> Resu
 /// Describes the images of the programs in a folder.
 pub fn describe(programs: &Path) -> Result<Images> {
     let image = |program: &str| Image::of_program(&name(program), &programs.join(program));
-    Ok(Images { server: with_official_paths(image(SERVER)?), operator: image(OPERATOR)? })
+    Ok(Images { server: with_official_paths(image(SERVER)?), operator: image(OPERATOR)?.port(8080) })
 }
 
 /// Adds the folders of the official `zookeeper` image and its health check `zkServer.sh status`, so that its compose
-/// files work.
+/// files work, and the folders at which those for Bitnami's and Confluent's images mount their volumes. The port between
+/// servers is not declared, because `docker run --publish-all` would open it.
 fn with_official_paths(image: Image) -> Image {
-    let image = image.env("ZOO_DATA_DIR=/data").volume("/data").volume("/datalog");
+    let image = image.env("ZOO_DATA_DIR=/data").volume("/data").volume("/datalog").port(2181).port(8080);
+    let others = [
+        "/bitnami",
+        "/bitnami/zookeeper",
+        "/bitnami/zookeeper/data",
+        "/var/lib/zookeeper",
+        "/var/lib/zookeeper/data",
+    ];
+    let image = others.into_iter().fold(image, Image::open_folder);
     image.link("usr/local/bin/zkServer.sh", Path::new(SERVER))
 }
 

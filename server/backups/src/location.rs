@@ -101,6 +101,28 @@ impl Location {
     }
 }
 
+impl Location {
+    /// Checks a place to which archives are written. Archives that are in such a place can still be read.
+    ///
+    /// # Errors
+    /// If the text was probably not meant as a path or a prefix, so that backups would go where nobody looks for them.
+    pub fn expect_destination(&self) -> Result<(), Error> {
+        let text = self.to_string();
+        let first = text.split('/').next().unwrap_or_default();
+        let is_remote =
+            first.ends_with(':') || first.split_once('@').is_some_and(|(_, host)| host.contains(':'));
+        let problem = if text.contains(" #") || text.contains("\t#") {
+            "a comment has become a part of it: write the comment on a line of its own"
+        } else if is_remote && matches!(self, Location::File(_)) {
+            "it would be a folder on this machine: mount the remote folder, or use a bucket. For a local folder with \
+             this name, begin with ./"
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(ErrorKind::InvalidRequest, format!("cannot write to {text:?}, because {problem}")))
+    }
+}
+
 impl FromStr for Location {
     type Err = Error;
 

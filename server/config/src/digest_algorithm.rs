@@ -40,6 +40,19 @@ impl DigestAlgorithm {
             .any(|(_, it)| it.output_len() == digest.len() && Self(it).digest(bytes).as_ref() == digest)
     }
 
+    /// Whether `text` can be a digest of this algorithm in base64. No password matches any other text.
+    pub fn is_output(self, text: &str) -> bool {
+        let (bytes, digits) = (self.0.output_len(), text.trim_end_matches('='));
+        text.len() == bytes.div_ceil(3) * 4
+            && digits.len() == (bytes * 4).div_ceil(3)
+            && digits.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '/'))
+    }
+
+    /// Whether `text` is a user, a colon and a digest of this algorithm.
+    pub fn is_super_digest(self, text: &str) -> bool {
+        text.split_once(':').is_some_and(|(_, digest)| self.is_output(digest))
+    }
+
     pub fn digest(self, bytes: &[u8]) -> impl AsRef<[u8]> {
         digest::digest(self.0, bytes)
     }

@@ -33,10 +33,10 @@ pub use layout::Layout;
 pub use live::Live;
 pub use managed::{Managed, PeerTls};
 use options::Options;
-pub use security::is_digest;
 pub use security::{
     ClientAuth, HostNames, Password, QuorumTls, Sasl, Security, Store, StoreKind, Tls, Versions,
 };
+pub use security::{NOT_A_DIGEST, is_digest};
 pub use settings::Origin;
 pub use whitelist::Whitelist;
 use zke_wire::{Listen, Server, ServerId};

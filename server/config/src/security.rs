@@ -159,6 +159,14 @@ impl Security {
         let ensembles = has(".EnsembleAuthenticationProvider").then(|| ensembles.unwrap_or_default());
         let has_key_scheme = has(".KeyAuthenticationProvider");
         settings.take("serverCnxnFactory");
+        let digest_algorithm: DigestAlgorithm = settings
+            .take_as("DigestAuthenticationProvider.digestAlg", read_digest_algorithm)?
+            .unwrap_or_default();
+        let super_digest = settings.take("DigestAuthenticationProvider.superDigest");
+        if let Some(setting) = super_digest.as_ref().filter(|it| !digest_algorithm.is_super_digest(&it.value))
+        {
+            settings.warn(setting, NOT_A_DIGEST);
+        }
         Ok(Self {
             secure_clients,
             tls,
@@ -167,12 +175,10 @@ impl Security {
             // ZooKeeper accepts only `yes`, not even `true`.
             skips_acl: settings.take("skipACL").is_some_and(|setting| setting.value == "yes"),
             digest: if digest == Some(false) { Switch::Off } else { Switch::On },
-            digest_algorithm: settings
-                .take_as("DigestAuthenticationProvider.digestAlg", read_digest_algorithm)?
-                .unwrap_or_default(),
+            digest_algorithm,
             ensembles,
             has_key_scheme,
-            super_digest: settings.take_as("DigestAuthenticationProvider.superDigest", read_digest)?,
+            super_digest: super_digest.as_ref().map(read_digest).transpose()?,
             super_digest_file: settings.take_as("zke.superDigestFile", Setting::path)?,
             x509_super_user: settings.take("X509AuthenticationProvider.superUser").map(|it| it.value),
             required_schemes: take_required_schemes(settings, has_users, has_key_scheme)?,
@@ -471,6 +477,10 @@ fn read_digest_algorithm(setting: &Setting) -> Result<DigestAlgorithm, ConfigErr
         setting.refused("write SHA1, SHA-256, SHA-512, SHA3-256 or SHA3-512, the same on all members")
     })
 }
+
+/// The problem of a super digest that no password matches.
+pub const NOT_A_DIGEST: &str = "nobody can log in as the super user, because its digest is not one of digestAlg: write \
+    the output of `printf USER:PASSWORD | openssl dgst -sha1 -binary | base64`, not the password";
 
 /// Returns whether a text has the form of a super digest.
 pub fn is_digest(text: &str) -> bool {

@@ -136,7 +136,7 @@ const OTHER_VARIABLES: [&str; 4] = ["LOG", "PORT", "PORT_", "SERVICE_"];
 
 /// The settings that were not taken yet. If a key is set several times, the last value wins. A file overrides the
 /// command line, as in ZooKeeper, and the environment overrides both.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Settings {
     left: Vec<Setting>,
     /// All lines of files, taken or not.
@@ -146,7 +146,7 @@ pub struct Settings {
     /// The origins of the settings that were dropped because ZooKeeper ignores their form.
     dropped: Vec<Origin>,
     shown_file: Option<String>,
-    warnings: Vec<String>,
+    warnings: Vec<(Origin, String)>,
     /// `None` for a server without Kerberos. Cargo joins the features of all programs, so the feature does not show that.
     pub(crate) kerberos: Option<kerberos::RuleCheck>,
 }
@@ -287,8 +287,9 @@ impl Settings {
         self.get(key).map(|setting| setting.value.as_str())
     }
 
-    pub fn into_left(self) -> Vec<Setting> {
-        self.left
+    /// Returns the settings that were not taken.
+    pub fn left(&self) -> &[Setting] {
+        &self.left
     }
 
     /// Returns the settings of the file, one per line, without comments and without the values of secrets.
@@ -355,24 +356,30 @@ impl Settings {
     }
 
     pub fn add_warning(&mut self, origin: &Origin, text: &str) {
-        self.warnings.push(format!("{origin}: {text}"));
+        self.warnings.push((origin.clone(), text.to_owned()));
     }
 
     /// Returns the recorded warnings, and one for each setting that was not taken.
     pub fn into_warnings(self) -> Vec<String> {
-        let warning = |Setting { key, origin, value }: Setting| match keys::effect(&key) {
+        self.warnings().map(|(origin, text)| format!("{origin}: {text}")).collect()
+    }
+
+    /// Like [`into_warnings`](Self::into_warnings), with each origin apart from its text.
+    pub fn warnings(&self) -> impl Iterator<Item = (&Origin, String)> {
+        let unused = |Setting { key, value, .. }: &Setting| match keys::effect(key) {
             Some(Effect::Honoured | Effect::Differs(_)) if value.is_empty() => {
-                format!("{origin}: {key} has no effect here: it has no value")
+                format!("{key} has no effect here: it has no value")
             }
             Some(Effect::NotNeeded(why) | Effect::NotServed(why)) => {
-                format!("{origin}: {key} has no effect here: {why}")
+                format!("{key} has no effect here: {why}")
             }
-            Some(Effect::Honoured | Effect::Differs(_)) => format!("{origin}: {key} has no effect here"),
+            Some(Effect::Honoured | Effect::Differs(_)) => format!("{key} has no effect here"),
             None => {
-                let why = flaw_of_key(&key).unwrap_or("it is not a key of ZooKeeper 3.9 or of zkd");
-                format!("{origin}: {} has no effect here: {why}", key.escape_debug())
+                let why = flaw_of_key(key).unwrap_or("it is not a key of ZooKeeper 3.9 or of zkd");
+                format!("{} has no effect here: {why}", key.escape_debug())
             }
         };
-        self.warnings.into_iter().chain(self.left.into_iter().map(warning)).collect()
+        let recorded = self.warnings.iter().map(|(origin, text)| (origin, text.clone()));
+        recorded.chain(self.left.iter().map(move |setting| (&setting.origin, unused(setting))))
     }
 }

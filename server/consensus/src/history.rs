@@ -44,7 +44,7 @@ pub(crate) struct History {
     replica: Arc<Replica>,
     log: Arc<LogRoom>,
     clock: Arc<dyn Clock>,
-    /// The note of the previous process. Until a leader answers, the replica has only the newest snapshot.
+    /// The note of the previous process. Until a leader answers, the replica may have only the newest snapshot.
     noted: HistoryNote,
     persist: Mutex<Persist>,
     dispute: Mutex<Dispute>,
@@ -64,7 +64,7 @@ impl History {
         let mut noted = HistoryNote::load(&disk, id).map_err(io::Error::other)?;
         if noted.conflicts {
             member.isolate();
-            apply_whole_log(&log, &replica)?;
+            apply_log(&log, &replica, u64::MAX)?;
         } else if let Some(committed) = noted.committed
             && entry_at(&log, committed.index).map_err(io::Error::other)?.map(|entry| entry.id)
                 != Some(committed)
@@ -82,6 +82,11 @@ impl History {
             persist: Mutex::new(persist),
             dispute: Mutex::default(),
         })
+    }
+
+    /// Applies the entries that the previous process has noted as committed. Call this before Raft starts.
+    pub(crate) fn replay(&self) -> io::Result<()> {
+        self.noted.committed.map_or(Ok(()), |last| apply_log(&self.log, &self.replica, last.index + 1))
     }
 
     /// Whether an earlier process found a conflict, so that the replica contains the whole log.
@@ -186,7 +191,7 @@ impl History {
 
     /// Applies this member's whole log to a replica that Raft does not use.
     pub(crate) fn apply_to(&self, replica: &Replica) -> io::Result<()> {
-        apply_whole_log(&self.log, replica)
+        apply_log(&self.log, replica, u64::MAX)
     }
 
     /// Writes the note for the next process. Blocks while the disk works.
@@ -210,10 +215,14 @@ fn proposal_of(entry: Entry) -> Option<Proposal> {
     if let Payload::Proposal(encoded) = entry.payload { Proposal::decode(encoded).ok() } else { None }
 }
 
-fn apply_whole_log(log: &LogRoom, replica: &Replica) -> io::Result<()> {
-    let next = || replica.last_applied().map_or(0, |last| last.index + 1);
-    while let Some(entry) = entry_at(log, next()).map_err(io::Error::other)? {
-        replica.apply(to_raft_entry(entry)?)?;
+/// Applies the entries of the log before the index `end`.
+fn apply_log(log: &LogRoom, replica: &Replica, end: u64) -> io::Result<()> {
+    loop {
+        let next = replica.last_applied().map_or(0, |last| last.index + 1);
+        let entries = log.entries(next..end.max(next), READ_BYTES_MAX).map_err(io::Error::other)?;
+        if entries.first().is_none_or(|first| first.id.index != next) {
+            return Ok(());
+        }
+        entries.into_iter().try_for_each(|entry| replica.apply(to_raft_entry(entry)?))?;
     }
-    Ok(())
 }

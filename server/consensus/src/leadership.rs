@@ -83,6 +83,8 @@ struct TermState<R: AsyncRuntime> {
     append_results: mpsc::Sender<Unresolved<R>>,
     /// An upper bound of what the appends whose result is not known yet can add to the tree.
     growth_bytes: u64,
+    /// The smallest size of the nodes since the tree became full: see [`crate::space::lock_reserve`].
+    full_at_bytes: Option<u64>,
     sync: SyncTracker,
     /// Whether new proposals are held back because leadership is being handed over. The next leader gets them.
     holding: bool,
@@ -155,6 +157,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             links: BTreeMap::new(),
             append_results,
             growth_bytes: 0,
+            full_at_bytes: None,
             sync: SyncTracker::default(),
             holding: false,
             is_distant: false,

@@ -36,6 +36,9 @@ pub struct Options {
     /// Whether clients are admitted as soon as there is a leader. Set for an ensemble without an operator; otherwise
     /// the operator decides.
     pub serve_at_once: bool,
+    /// Whether a start applies the entries that are known to be committed, for reads without a quorum. Otherwise they are
+    /// applied when a leader answers, and the member can vote meanwhile.
+    pub replays_at_start: bool,
     /// Whether a new ensemble follows ZooKeeper. No client is admitted before that is in the log.
     pub follows: bool,
     /// The settings that this member writes into entries while it leads.
@@ -74,6 +77,7 @@ impl Default for Options {
             keep_entries: 20_000,
             cpu_limit_cores: None,
             serve_at_once: false,
+            replays_at_start: false,
             follows: false,
             settings: Settings::default(),
             configured: Configured::Nowhere,

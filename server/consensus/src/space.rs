@@ -4,10 +4,11 @@
 //! the tree has grown or because other files fill the volume. It reports the same when the tree is too large for its
 //! share of the memory. If the leader itself or a majority is short of
 //! space, the leader refuses writes that would grow the tree. Each of them gets an error in its place in the
-//! order. Deletes, ends of sessions and all other commands are still accepted.
+//! order. Deletes, locks, ends of sessions and all other commands are still accepted.
 //!
 //! The folder divides a volume between the kinds of files, divides the memory, and tracks the room in the log.
 
+pub(crate) mod lock_reserve;
 pub(crate) mod log_room;
 pub(crate) mod memory_budget;
 pub(crate) mod snapshot_due;

@@ -29,6 +29,7 @@ use crate::hub::barriers::Barriers;
 use crate::options::Options;
 use crate::relay::Relay;
 use crate::telemetry::busy_paths::BusyPaths;
+use crate::telemetry::limit_log::Limit;
 use crate::telemetry::refusal_log::RefusalLog;
 use crate::telemetry::stats::Stats;
 use crate::verdict::{Cause, CloseReason};
@@ -81,13 +82,13 @@ impl<R: AsyncRuntime> Clients<R> {
         Arc::new(Self {
             member,
             hub,
+            refusal_log: RefusalLog::new(Arc::clone(&stats)),
             stats,
             frames: FrameDecoder::new(options.max_message_len),
             options,
             barriers: Barriers::default(),
             relay: Arc::default(),
             stop: CancellationToken::new(),
-            refusal_log: RefusalLog::default(),
             busy_paths: BusyPaths::default(),
             admission_queue: AdmissionQueue::default(),
             random,
@@ -213,19 +214,15 @@ impl<R: AsyncRuntime> Clients<R> {
     }
 
     pub(crate) fn close_for_memory(&self, connection: &Connection, direction: Direction) {
-        let (counter, cause, reason) = match direction {
+        let (counter, cause, limit) = match direction {
             Direction::Receiving => (
                 &self.stats.large_requests_rejected,
                 Cause::Member(CloseReason::PartialRequest),
-                "a long request is incomplete, and the memory limit for incomplete requests is reached",
+                Limit::PartialRequests,
             ),
-            Direction::Sending => (
-                &self.stats.unread_closed,
-                Cause::Unread,
-                "its client does not read fast enough, and the memory limit for unsent replies is reached",
-            ),
+            Direction::Sending => (&self.stats.unread_closed, Cause::Unread, Limit::UnreadReplies),
         };
-        tracing::warn!(peer = %connection.peer(), "closing a connection: {reason}");
+        self.stats.limits.note(limit, connection.peer().ip());
         counter.add(1);
         connection.record_cause(cause);
         connection.end(CloseStage::Cut);

@@ -34,6 +34,7 @@ use crate::endings::{Endings, Evidence};
 use crate::faults::Faults;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::digest_log::DigestLog;
+use crate::telemetry::limit_log::Limit;
 use crate::telemetry::quota_log::QuotaLog;
 use crate::telemetry::stats::Stats;
 use crate::verdict::{Cause, CloseReason};
@@ -381,6 +382,9 @@ impl Hub {
             connection.end(CloseStage::Cut);
         }
         self.inject_fault(&connection, applied);
+        if let Some(limit) = Limit::of(applied) {
+            self.stats.limits.note(limit, connection.peer().ip());
+        }
         if connection.is_attached() {
             if connection.complete(applied, state, &self.watches) {
                 self.apply.lock().to_wake.push(connection);

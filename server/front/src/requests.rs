@@ -92,6 +92,8 @@ pub enum Read {
     FeatureFlags,
     /// A refused request. Its error is sent after the answers to earlier requests.
     Refused(ErrorCode),
+    /// Like `Refused`, for a reconfig with too many servers.
+    LongReconfig,
 }
 
 impl Read {
@@ -114,14 +116,19 @@ impl Read {
             Self::WhoAmI => "HOMI",
             Self::Close => "CLOS",
             Self::MultiRead { .. } => "MLTR",
-            Self::Refused(_) => "NA",
+            Self::Refused(_) | Self::LongReconfig => "NA",
         }
     }
 
     /// Returns the total length of the paths in the request.
     pub fn path_bytes(&self) -> usize {
         match self {
-            Self::Ping | Self::WhoAmI | Self::Close | Self::FeatureFlags | Self::Refused(_) => 0,
+            Self::Ping
+            | Self::WhoAmI
+            | Self::Close
+            | Self::FeatureFlags
+            | Self::Refused(_)
+            | Self::LongReconfig => 0,
             Self::FilteredList { list, .. } => list.path.len(),
             Self::Exists { path, .. }
             | Self::GetData { path, .. }
@@ -322,7 +329,7 @@ fn sort(request: Request) -> Action {
             if !change.is_oversized() {
                 return Action::Write(WriteOp::Reconfig(change));
             }
-            Read::Refused(ErrorCode::BadArguments)
+            Read::LongReconfig
         }
     })
 }

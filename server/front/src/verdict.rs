@@ -69,6 +69,8 @@ pub enum CloseReason {
     PartialRequest,
     #[error("there was no memory for the client's watches")]
     Watches,
+    #[error("the reply to a multiRead would have been longer than 16 MiB")]
+    LongReply,
     #[error("the credentials were missing or wrong")]
     Credentials,
     #[error("its user was revoked")]

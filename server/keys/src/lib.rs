@@ -47,7 +47,10 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("secureClientPort", Honoured),
     ("secureClientPortAddress", Honoured),
     ("tickTime", Honoured),
-    ("initLimit", Differs("it is only the time for which the first start waits for missing servers")),
+    (
+        "initLimit",
+        Differs("it is only the time for which the first start waits for missing servers, at most a minute"),
+    ),
     (
         "syncLimit",
         Differs("it is only shown; a member that lags closes its client connections when its lease ends"),
@@ -143,14 +146,15 @@ pub const KEYS: &[(&str, Effect)] = &[
         "znode.container.maxNeverUsedIntervalMs",
         NotServed("a container that never had a child is not deleted"),
     ),
-    ("closeSessionTxn.enabled", NotNeeded("always enabled")),
+    (
+        "closeSessionTxn.enabled",
+        NotServed("it is always enabled, and a session may own 20,000 ephemeral nodes with 2 MiB of paths"),
+    ),
     ("skipACL", Differs("every client then has the identity super, also in the audit log")),
     ("enableEagerACLCheck", NotNeeded("permissions are checked when a write is applied")),
     (
         "readonlymode.enabled",
-        Differs(
-            "a member that starts without a quorum serves its newest snapshot; without one, it serves no clients",
-        ),
+        Differs("after a start without a quorum, a member serves only committed writes"),
     ),
     // Authentication and TLS.
     ("DigestAuthenticationProvider.superDigest", Honoured),
@@ -322,7 +326,7 @@ pub const KEYS: &[(&str, Effect)] = &[
         "memoryLimitInKb",
         Differs(
             "only zkd has this key: the memory by which a server limits its tree and its clients, by default the \
-             limit of its container; 0 means no limit",
+             limit of its container or service; 0 means no limit",
         ),
     ),
     (
@@ -369,7 +373,8 @@ pub fn of_variable(name: &str) -> Option<String> {
     found.map(|(key, _)| (*key).to_owned())
 }
 
-fn bare(text: &str) -> String {
+/// Returns the letters and digits of a key or of a variable's name, in lower case.
+pub fn bare(text: &str) -> String {
     text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 

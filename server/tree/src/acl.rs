@@ -188,6 +188,16 @@ pub(crate) fn stored_form(acl: &[Acl], requester: &Requester<'_>) -> Result<Acce
 #[derive(Default)]
 pub(crate) struct BoundedLists {
     auth_bytes: usize,
+    is_exceeded: bool,
+}
+
+/// The result of [`WriteOp::empty_invalid_lists`].
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CheckedLists {
+    /// An upper bound of the size to which apply expands the lists with `auth`.
+    pub expanded_bytes: usize,
+    /// Whether a list was invalid only because of its size.
+    pub is_too_large: bool,
 }
 
 impl BoundedLists {
@@ -210,6 +220,7 @@ impl BoundedLists {
         }
         let fits =
             list.len() <= ACL_MAX_ENTRIES && bytes <= ACL_MAX_BYTES && self.auth_bytes <= AUTH_MAX_BYTES;
+        self.is_exceeded |= !fits;
         if fits { Ok(list) } else { Err(ErrorCode::InvalidAcl) }
     }
 }
@@ -232,12 +243,10 @@ fn without_duplicates(list: AccessList, requester: &Requester<'_>) -> AccessList
 impl WriteOp {
     /// Empties the access control lists that apply would refuse in any state. Call this before the write is proposed,
     /// to keep long invalid lists out of the log. An empty list is refused with the same error.
-    ///
-    /// Returns an upper bound of the size to which apply expands the lists with `auth`.
-    pub fn empty_invalid_lists(&mut self, identities: &[Id]) -> usize {
+    pub fn empty_invalid_lists(&mut self, identities: &[Id]) -> CheckedLists {
         let mut lists = BoundedLists::default();
         self.empty_lists(&mut lists, &Requester::new(identities));
-        lists.auth_bytes.min(AUTH_MAX_BYTES)
+        CheckedLists { expanded_bytes: lists.auth_bytes.min(AUTH_MAX_BYTES), is_too_large: lists.is_exceeded }
     }
 
     fn empty_lists(&mut self, lists: &mut BoundedLists, requester: &Requester<'_>) {

@@ -29,7 +29,7 @@ mod watch;
 
 pub use acl::access_list::AccessList;
 pub use acl::identity_index::IndexedIdentities;
-pub use acl::{ACL_MAX_BYTES, ACL_MAX_ENTRIES};
+pub use acl::{ACL_MAX_BYTES, ACL_MAX_ENTRIES, CheckedLists};
 pub use collections::shrink::shrink_queue;
 pub use entries::age::{Age, Now};
 pub use entries::command::{Command, EPOCH_MARGIN, RAISE_EPOCH_MAX, WriteOp};
@@ -53,7 +53,7 @@ pub use snapshot::nodes::{NodeReader, Pass, SnapshotNode};
 pub use snapshot::restore::{CorruptSnapshot, SnapshotReader};
 pub use snapshot::size::RestoredSize;
 pub use state::State;
-pub use state::event::{Applied, Event, Reply, Table};
+pub use state::event::{Applied, ApplyLimit, Event, Reply, Table};
 pub use state::expired_nodes::ExpiredNodes;
 pub use state::follow::proof::Proof;
 pub use state::follow::{CopyState, Follow, OUT_OF_TURN, TakeOver};

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zke_wire::{ErrorCode, Id, SessionId, Zxid, perms};
 
-use self::event::{Applied, Event, Reply};
+use self::event::{Applied, ApplyLimit, Event, Reply};
 use self::follow::Follow;
 use self::marks::Marks;
 use self::session::{Session, Sessions};
@@ -58,6 +58,7 @@ pub(crate) struct Scratch {
     settings: Settings,
     events: Vec<Event>,
     over_quota: Vec<OverQuota>,
+    refused_by: Option<ApplyLimit>,
 }
 
 /// The replicated state except for the tree, the sessions and the marks.
@@ -175,7 +176,7 @@ impl State {
     pub fn apply(&mut self, proposal: &Proposal, sink: &mut dyn FnMut(&State, Applied<'_>)) {
         self.facts.advance(proposal.now);
         let events = mem::take(&mut self.events);
-        let mut scratch = Scratch { settings: proposal.settings, events, over_quota: Vec::new() };
+        let mut scratch = Scratch { settings: proposal.settings, events, ..Scratch::default() };
         // The zip is in this order so that no sequence number is computed after the last command,
         // where it could overflow.
         for (command, sequence) in proposal.commands.iter().zip(proposal.first_sequence..) {
@@ -185,14 +186,13 @@ impl State {
             let result = self.apply_command(command, &mut scratch);
             let zxid = self.facts.zxid;
             let (events, over_quota) = (&scratch.events, &scratch.over_quota);
-            sink(
-                self,
-                Applied { origin: proposal.origin, sequence, command, zxid, result, events, over_quota },
-            );
+            let (origin, refused_by) = (proposal.origin, scratch.refused_by);
+            sink(self, Applied { origin, sequence, command, zxid, result, events, over_quota, refused_by });
             // Clear the events now: freeing a hundred thousand of them takes milliseconds, which must not delay the
             // next command.
             scratch.events.clear();
             scratch.over_quota.clear();
+            scratch.refused_by = None;
         }
         self.events = scratch.events;
     }
@@ -398,6 +398,7 @@ impl State {
             settings: scratch.settings,
             events: &mut scratch.events,
             over_quota: &mut scratch.over_quota,
+            refused_by: &mut scratch.refused_by,
             undo: None,
             apply_level: self.facts.apply_level,
             lists: BoundedLists::default(),

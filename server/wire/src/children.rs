@@ -1,10 +1,12 @@
 //! The reply to getChildren, encoded from borrowed names. For a node with very many children, it is encoded in parts.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use crate::header::ReplyHeader;
 use crate::ids::Zxid;
 use crate::jute::{Record as _, Writer};
+use crate::multi::Header;
+use crate::opcode::OpCode;
 use crate::stat::Stat;
 
 /// Encodes the reply with [`begin`](Self::begin), then each name, then [`end`](Self::end). The
@@ -19,6 +21,17 @@ pub struct ChildrenReply {
     pub name_bytes: usize,
     /// The stat of the node. Set only for getChildren2.
     pub stat: Option<Stat>,
+    /// The operation, if the list is the only result of a multiRead.
+    pub in_multi: Option<OpCode>,
+}
+
+/// Encodes `count` names with a total length of `name_bytes`, as a vector.
+pub fn encode_names<'a>(count: usize, name_bytes: usize, names: impl Iterator<Item = &'a [u8]>) -> Bytes {
+    let mut out = BytesMut::with_capacity((count + 1) * size_of::<i32>() + name_bytes);
+    let mut to = Writer::new(&mut out);
+    to.int(count as i32);
+    names.for_each(|name| to.buffer(Some(name)));
+    out.freeze()
 }
 
 impl ChildrenReply {
@@ -29,7 +42,9 @@ impl ChildrenReply {
         /// The size of the header and the number of names.
         const BEFORE: usize = 16 + size_of::<i32>();
         let stat_bytes = if self.stat.is_some() { Stat::MIN_LEN } else { 0 };
-        Self::LENGTH_BYTES + BEFORE + self.count * size_of::<i32>() + self.name_bytes + stat_bytes
+        let multi_bytes = if self.in_multi.is_some() { 2 * Header::MIN_LEN } else { 0 };
+        let list_bytes = self.count * size_of::<i32>() + self.name_bytes;
+        Self::LENGTH_BYTES + BEFORE + list_bytes + stat_bytes + multi_bytes
     }
 
     /// Whether the reply fits into one frame.
@@ -50,6 +65,9 @@ impl ChildrenReply {
         let mut to = Writer::new(out);
         to.int((self.bytes() - Self::LENGTH_BYTES) as i32);
         ReplyHeader { xid: self.xid, zxid: self.zxid, err: None }.write(&mut to);
+        if let Some(op) = self.in_multi {
+            Header::of_success(op).write(&mut to);
+        }
         to.int(self.count as i32);
     }
 
@@ -60,6 +78,9 @@ impl ChildrenReply {
     pub fn end(&self, out: &mut BytesMut) {
         if let Some(stat) = &self.stat {
             stat.write(&mut Writer::new(out));
+        }
+        if self.in_multi.is_some() {
+            Header::END.write(&mut Writer::new(out));
         }
     }
 }
@@ -80,7 +101,8 @@ mod tests {
         for (stat, response) in responses {
             let (mut whole, mut pieces) = (BytesMut::new(), BytesMut::new());
             response.encode(5, Zxid(9), &mut whole);
-            let reply = ChildrenReply { xid: 5, zxid: Zxid(9), count: 2, name_bytes: 4, stat };
+            let reply =
+                ChildrenReply { xid: 5, zxid: Zxid(9), count: 2, name_bytes: 4, stat, in_multi: None };
             reply.begin(&mut pieces);
             children.iter().for_each(|name| ChildrenReply::name(name, &mut pieces));
             reply.end(&mut pieces);

@@ -172,11 +172,17 @@ impl<'a> Writer<'a> {
 
     /// Like [`buffer`](Self::buffer), for the data of a node.
     pub(crate) fn data(&mut self, value: Option<&Bytes>) {
-        let (Some(data), Some(pieces)) = (value, &mut self.pieces) else {
-            return self.buffer(value.map(AsRef::as_ref));
-        };
-        Writer::new(self.out).length(data.len());
-        pieces.extend([self.out.split().freeze(), data.clone()]);
+        let Some(data) = value else { return self.buffer(None) };
+        self.length(data.len());
+        self.shared(data);
+    }
+
+    /// Appends bytes that are already encoded. They are not copied if the output is in pieces.
+    pub(crate) fn shared(&mut self, encoded: &Bytes) {
+        match &mut self.pieces {
+            Some(pieces) => pieces.extend([self.out.split().freeze(), encoded.clone()]),
+            None => self.out.put_slice(encoded),
+        }
     }
 
     pub fn string(&mut self, value: &str) {

@@ -38,7 +38,7 @@ pub mod transaction;
 
 pub use acl::{Acl, Id, perms};
 pub use address::{Address, Host, Listen, parse_port};
-pub use children::ChildrenReply;
+pub use children::{ChildrenReply, encode_names};
 pub use connect::{ConnectRequest, ConnectResponse, PASSWORD_LEN};
 pub use create_mode::CreateMode;
 pub use error_code::ErrorCode;

@@ -55,6 +55,12 @@ pub enum MultiResult {
     Children {
         children: Vec<String>,
     },
+    /// The result of any list, with the output of [`encode_names`](crate::encode_names). Decoding never returns it.
+    EncodedList {
+        op: OpCode,
+        names: Bytes,
+        stat: Option<Stat>,
+    },
     Data {
         data: Option<Bytes>,
         stat: Stat,
@@ -146,6 +152,7 @@ impl MultiResult {
             Self::SetData { .. } => (OpCode::SetData.number(), 0),
             Self::Check => (OpCode::Check.number(), 0),
             Self::Children { .. } => (OpCode::GetChildren.number(), 0),
+            Self::EncodedList { op, .. } => (op.number(), 0),
             Self::Data { .. } => (OpCode::GetData.number(), 0),
             Self::Error(code) => (NO_OP, code.code()),
             Self::RolledBack => (NO_OP, 0),
@@ -161,6 +168,10 @@ impl MultiResult {
             Self::Delete | Self::Check => {}
             Self::SetData { stat } => stat.write(to),
             Self::Children { children } => to.vec(children),
+            Self::EncodedList { names, stat, .. } => {
+                to.shared(names);
+                stat.iter().for_each(|stat| stat.write(to));
+            }
             Self::Data { data, stat } => {
                 to.data(data.as_ref());
                 stat.write(to);
@@ -172,14 +183,18 @@ impl MultiResult {
 }
 
 /// The header before each element.
-struct Header {
+pub(crate) struct Header {
     number: i32,
     done: bool,
     err: i32,
 }
 
 impl Header {
-    const END: Header = Header { number: NO_OP, done: true, err: -1 };
+    pub(crate) const END: Header = Header { number: NO_OP, done: true, err: -1 };
+
+    pub(crate) fn of_success(op: OpCode) -> Header {
+        Header { number: op.number(), done: false, err: 0 }
+    }
 }
 
 impl Record for Header {

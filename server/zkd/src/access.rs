@@ -7,6 +7,7 @@
 
 pub mod jaas;
 pub mod kerberos;
+mod users_file;
 
 use std::collections::HashSet;
 use std::io;
@@ -15,7 +16,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use serde_json::error::Category;
 use tokio::time::sleep;
 use zke_admin::users::{SuperUser, UsersFile};
 use zke_front::auth::config::{Accounts, AuthConfig, SharedCredentials, Users};
@@ -26,7 +26,7 @@ use zke_net::certificate::UserCertificates;
 use zke_net::file_name::shown;
 
 use self::jaas::JaasError;
-use crate::config::{Sasl, Security, is_digest};
+use crate::config::{NOT_A_DIGEST, Sasl, Security, is_digest};
 use crate::files::followed_files::FollowedFiles;
 use crate::files::text_file::{self, BYTE_ORDER_MARK, NotUtf8};
 use crate::tls::{ClientTls, TlsError};
@@ -56,6 +56,13 @@ pub enum AccessError {
     /// The file with the users is malformed. The parser's message is omitted, because it may quote a password.
     #[error("cannot read users from {}: line {line} {problem}", path.display())]
     UsersFile { path: PathBuf, line: usize, problem: &'static str },
+    #[error(
+        "cannot read users from {}: the field {field:?} is unknown: write listed, removed or superUser, or remove it",
+        path.display()
+    )]
+    UnknownField { path: PathBuf, field: String },
+    #[error("{}: {NOT_A_DIGEST}", path.display())]
+    NotADigest { path: PathBuf },
     #[error("cannot use Kerberos with the keytab {}: {problem}", shown(keytab))]
     Kerberos { keytab: PathBuf, problem: String },
     #[error(transparent)]
@@ -126,11 +133,22 @@ struct Sources {
 
 impl Sources {
     fn load(security: &Security) -> Result<Self, AccessError> {
-        let users =
-            security.users_file.as_deref().map(|path| Source::load("users", path, read_utf8, parse_users));
+        let algorithm = security.digest_algorithm;
+        let users = security.users_file.as_deref().map(|path| {
+            Source::load("users", path, read_utf8, move |path, text, previous| {
+                let is_valid = |file: &UsersFile| match &file.super_user {
+                    Some(SuperUser::Digest { digest, .. }) => algorithm.is_output(digest),
+                    _ => true,
+                };
+                let file = users_file::parse(path, text)?;
+                // The operator's file also carries revocations, which must not wait.
+                let keeps_previous = previous.is_some_and(is_valid) && !users_file::is_from_operator(&file);
+                report_digest(path, is_valid(&file), keeps_previous).map(|()| file)
+            })
+        });
         let jaas = security.sasl.clone().map(|Sasl { jaas: path, section }| {
             let is_required = security.required_schemes == ["sasl"];
-            Source::load("SASL users", &path, read_jaas, move |path, text| {
+            Source::load("SASL users", &path, read_jaas, move |path, text, _| {
                 match jaas::users(text, &section) {
                     Ok(None) if is_required => {
                         Err(AccessError::NoUsers { path: path.to_owned(), section: section.clone() })
@@ -139,10 +157,13 @@ impl Sources {
                 }
             })
         });
-        let super_digest = security
-            .super_digest_file
-            .as_deref()
-            .map(|path| Source::load("super digests", path, read_utf8, parse_digest));
+        let super_digest = security.super_digest_file.as_deref().map(|path| {
+            Source::load("super digests", path, read_utf8, move |path, text, previous| {
+                let is_valid = |digest: &Secret| algorithm.is_super_digest(digest.reveal());
+                let digest = parse_digest(path, text)?;
+                report_digest(path, is_valid(&digest), previous.is_some_and(is_valid)).map(|()| digest)
+            })
+        });
         Ok(Self {
             users: users.transpose()?,
             jaas: jaas.transpose()?,
@@ -189,7 +210,8 @@ impl Sources {
 }
 
 type Read = fn(&Path) -> Result<String, AccessError>;
-type Parse<T> = Box<dyn Fn(&Path, &str) -> Result<T, AccessError> + Send>;
+/// Parses a text. Gets the previous content at a reload.
+type Parse<T> = Box<dyn Fn(&Path, &str, Option<&T>) -> Result<T, AccessError> + Send>;
 
 /// A file, and its last usable content.
 struct Source<T> {
@@ -205,10 +227,10 @@ impl<T> Source<T> {
         name: &'static str,
         path: &Path,
         read: Read,
-        parse: impl Fn(&Path, &str) -> Result<T, AccessError> + Send + 'static,
+        parse: impl Fn(&Path, &str, Option<&T>) -> Result<T, AccessError> + Send + 'static,
     ) -> Result<Self, AccessError> {
         let text = read(path)?;
-        let content = parse(path, &text)?;
+        let content = parse(path, &text, None)?;
         Ok(Self {
             path: path.to_owned(),
             read,
@@ -223,7 +245,7 @@ impl<T> Source<T> {
         let mut is_changed = false;
         let read_text = || (self.read)(&self.path);
         self.file.reload(read_text, |text| {
-            self.content = (self.parse)(&self.path, text)?;
+            self.content = (self.parse)(&self.path, text, Some(&self.content))?;
             is_changed = true;
             Ok(())
         });
@@ -249,23 +271,15 @@ fn with_accounts(mut known: AuthConfig, file: &UsersFile) -> AuthConfig {
     }
 }
 
-fn parse_users(path: &Path, text: &str) -> Result<UsersFile, AccessError> {
-    // JSON allows no line break in a string, so this changes no password. The parser counts only line feeds.
-    let text = text_file::lines(text).collect::<Vec<_>>().join("\n");
-    serde_json::from_str(&text).map_err(|error| {
-        let problem = match error.classify() {
-            Category::Eof => {
-                "is the last, and the JSON is not complete: write the whole file, or {} for no users"
-            }
-            Category::Data => {
-                "has a field that is incomplete, repeated or of the wrong type: passwords need double quotes"
-            }
-            Category::Syntax | Category::Io => {
-                "is not valid JSON: check quotes, commas and backslashes, and remove comments"
-            }
-        };
-        AccessError::UsersFile { path: path.to_owned(), line: error.line(), problem }
-    })
+/// Reports a super digest that no password matches. It is an error only if the previous content is better.
+fn report_digest(path: &Path, is_valid: bool, keeps_previous: bool) -> Result<(), AccessError> {
+    let error = AccessError::NotADigest { path: path.to_owned() };
+    match (is_valid, keeps_previous) {
+        (true, _) => {}
+        (false, true) => return Err(error),
+        (false, false) => tracing::warn!("{error}"),
+    }
+    Ok(())
 }
 
 fn parse_digest(path: &Path, text: &str) -> Result<Secret, AccessError> {
@@ -349,6 +363,33 @@ mod tests {
         assert_eq!(supers(&access), ["root:zero=", "super:three="]);
         fs::write(&digest, "no digest").unwrap();
         assert!(Access::load(&security).is_err());
+    }
+
+    #[test]
+    fn a_mistyped_field_or_a_password_instead_of_a_digest_does_not_replace_the_previous_content() {
+        const DIGEST: &str = "smGaoVKd/cQkjm7b88GyorAUz20=";
+        let dir = tempfile::tempdir().unwrap();
+        let (list, digest) = (dir.path().join("users.json"), dir.path().join("digest"));
+        let with = |field: &str, user: &str, digest: &str| {
+            format!(
+                r#"{{"{field}": {{"{user}": "a"}}, "superUser": {{"name": "root", "digest": "{digest}"}}}}"#
+            )
+        };
+        fs::write(&list, with("listed", "ann", DIGEST)).unwrap();
+        fs::write(&digest, format!("super:{DIGEST}")).unwrap();
+        let (users_file, super_digest_file) = (Some(list.clone()), Some(digest.clone()));
+        let security = Security { users_file, super_digest_file, ..Security::default() };
+        let access = Access::load(&security).unwrap();
+        let before = (users(&access), supers(&access));
+        fs::write(&digest, "super:password").unwrap();
+        for (text, starts) in
+            [(with("Listed", "ben", DIGEST), false), (with("listed", "ben", "password"), true)]
+        {
+            fs::write(&list, text).unwrap();
+            access.reload();
+            assert_eq!((users(&access), supers(&access)), before);
+            assert_eq!(Access::load(&security).is_ok(), starts);
+        }
     }
 
     #[test]

@@ -8,7 +8,9 @@
 mod arguments;
 mod check;
 pub(crate) mod dev;
+mod image_volumes;
 mod official_image;
+mod other_images;
 mod start_scripts;
 
 #[cfg(test)]
@@ -64,7 +66,7 @@ pub(crate) fn zookeeper_layout(file: &Path) -> Result<Layout, ConfigError> {
     Layout::of(file, &read_text(file)?, std::iter::empty())
 }
 
-fn variables() -> impl Iterator<Item = (String, String)> {
+pub(crate) fn variables() -> impl Iterator<Item = (String, String)> {
     env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
@@ -76,11 +78,7 @@ fn load_with(arguments: &Arguments, variables: &BTreeMap<String, String>) -> Res
             settings.add_file(file, &read_text(file)?);
             let second_file = settings.peek("dynamicConfigFile").map(PathBuf::from);
             read_dynamic_file(&mut settings)?;
-            settings.add_environment(environment);
-            let place = "the configuration file";
-            start_scripts::refuse_lost_options(&settings, file, place)?;
-            let unless_managed = settings.peek("zke.mode").is_none().then_some(place);
-            start_scripts::check_variables(&mut settings, variables, unless_managed)?;
+            add_variables(&mut settings, file, variables)?;
             let pod = arguments.pod_name.as_deref();
             let config = zoo_cfg::config(&mut settings, file, pod, Trusted::Loopback, read_myid)?;
             let live_file = second_file.filter(|_| matches!(config.ensemble, Ensemble::Managed(_)));
@@ -96,6 +94,19 @@ fn load_with(arguments: &Arguments, variables: &BTreeMap<String, String>) -> Res
         }
     };
     Ok(Loaded { config, warnings: settings.into_warnings() })
+}
+
+/// Adds the environment to the settings of `file`, and checks that no option for ZooKeeper's JVM is lost.
+fn add_variables(
+    settings: &mut Settings,
+    file: &Path,
+    variables: &BTreeMap<String, String>,
+) -> Result<(), ConfigError> {
+    settings.add_environment(variables.clone().into_iter());
+    let place = "the configuration file";
+    start_scripts::refuse_lost_options(settings, file, place)?;
+    let unless_managed = settings.peek("zke.mode").is_none().then_some(place);
+    start_scripts::check_variables(settings, variables, unless_managed)
 }
 
 /// Reads the file with the settings that change while a managed member runs. A missing key gets its default.

@@ -3,3 +3,4 @@
 pub(crate) mod followed_files;
 pub(crate) mod last_backup;
 pub(crate) mod text_file;
+pub(crate) mod writable;

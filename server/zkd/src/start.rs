@@ -29,8 +29,10 @@ use crate::admin::{self, Disk, Front};
 use crate::config::{Config, Loaded};
 use crate::daemon::{Daemon, briefing, history_note};
 use crate::existing_data::neighbours::Neighbours;
+use crate::existing_data::old_data::OldData;
 use crate::existing_data::recovery::finish_recovery;
 use crate::existing_data::{conversion, keeper_node, old_data};
+use crate::files::writable::expect_writable;
 use crate::follow;
 use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
 use crate::monitoring::http::HttpPort;
@@ -49,6 +51,9 @@ const ADMIN_THREADS: usize = 1;
 /// The number of threads that accept clients and serve probes and administrators, which needs little CPU. A panic
 /// ends only the task that panicked, as on the threads that serve clients.
 const FRONT_THREADS: usize = 1;
+/// The longest time for which a majority of empty servers waits for the others. In ZooKeeper, `initLimit` limits the
+/// transfer of a snapshot, so many files allow hours.
+const FIRST_START_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Time limit for stopping Raft, whose last flush never ends on a disk that hangs. Unacknowledged writes may be lost.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(1);
 /// Time limit for writing the rest of the audit log at shutdown. Its queue holds at most one second of writes.
@@ -124,9 +129,7 @@ async fn serve(
     // Load these files before the disk is changed, because an error in them needs a manual fix.
     let access =
         Access::load(&config.security).context("cannot read the certificates and users of clients")?;
-    old_data::refuse(&config.data_dir, &config.log_dir).context("cannot start this server")?;
-    old_data::refuse_other_images(&config.data_dir, &config.dirs_of_other_images)
-        .context("cannot start this server")?;
+    check_directories(&config).context("cannot start this server")?;
     let members = Membership::of(&config);
     let security = members.security().context("cannot use TLS between the servers")?;
     // A socket belongs to the runtime that binds it. Heartbeats must not wait for the runtime of the clients, nor stop
@@ -189,9 +192,9 @@ async fn serve(
         _ => members.expect_own_disk(disk_member, &known)?,
     }
     answer_peers();
-    let wait_max_ms = i64::from(config.client_options.tick_ms) * i64::from(config.init_limit_ticks);
-    let wait_max = Duration::from_millis(wait_max_ms.unsigned_abs());
-    raft.spawn(first_start(member.clone(), members.clone(), Neighbours::of(&config), wait_max));
+    let wait_max = first_start_wait(config.client_options.tick_ms, config.init_limit_ticks);
+    let founding =
+        raft.spawn(first_start(member.clone(), members.clone(), Neighbours::of(&config), wait_max));
     let noting = tokio::spawn(history_note::keep_current(member.clone()));
     if config.audit {
         let audit = Audit::start(Arc::clone(&stats)).context("cannot start the thread of the audit log")?;
@@ -259,6 +262,8 @@ async fn serve(
     }
     daemon.wait_until_archived().await;
     noting.abort();
+    founding.abort();
+    logging::mute_raft();
     let stopping = async {
         member.shutdown().await;
         history_note::write(member.clone()).await;
@@ -315,6 +320,18 @@ async fn serve_corrupt(
     }
 }
 
+/// Checks the directories before anything is written to them.
+fn check_directories(config: &Config) -> anyhow::Result<()> {
+    let Config { data_dir, log_dir, .. } = config;
+    let earlier = old_data::refuse(data_dir, log_dir)
+        .and_then(|()| old_data::refuse_other_images(data_dir, &config.dirs_of_other_images));
+    // ZooKeeper's data usually belongs to another user, and needs an import, not a new owner.
+    if matches!(earlier, Ok(()) | Err(OldData::Unreadable { .. })) {
+        [data_dir, log_dir].into_iter().try_for_each(|dir| expect_writable(dir))?;
+    }
+    Ok(earlier?)
+}
+
 fn open_disks(config: &Config) -> anyhow::Result<(RealDisk, RealDisk)> {
     let disk = RealDisk::open(&config.data_dir)?;
     // Two paths can name the same directory, which can be locked only once.
@@ -361,6 +378,7 @@ fn setup(
             snapshot_log_bytes: config.snap_size_limit,
             cpu_limit_cores: container::cpu_limit_cores(),
             serve_at_once: !managed,
+            replays_at_start: config.client_options.read_only_mode,
             follows: config.follow.is_some(),
             settings: crate::config::replicated(config),
             configured: members.configured(config),
@@ -374,6 +392,11 @@ fn setup(
         memory: crate::process::memory::measurement(config.client_options.limits, Arc::clone(&hub.accounts)),
         observer: hub,
     }
+}
+
+fn first_start_wait(tick_ms: i32, init_limit_ticks: i32) -> Duration {
+    let ms = i64::from(tick_ms) * i64::from(init_limit_ticks);
+    Duration::from_millis(ms.unsigned_abs()).min(FIRST_START_WAIT_MAX)
 }
 
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
@@ -390,4 +413,15 @@ async fn first_start(member: MemberHandle, members: Membership, neighbours: Neig
     }
     member.find_ensemble(&listed).await;
     member.compare_with_file().await;
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_huge_init_limit_delays_the_first_start_by_a_minute() {
+        assert_eq!(
+            [10, 30_000, i32::MAX].map(|ticks| super::first_start_wait(2_000, ticks).as_secs()),
+            [20, 60, 60]
+        );
+    }
 }

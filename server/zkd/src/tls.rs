@@ -57,10 +57,11 @@ use zke_net::pem;
 
 use crate::config::{ClientAuth, HostNames, Store, StoreKind, Tls, Versions};
 use crate::files::followed_files::FollowedFiles;
-use keystore::{KeyPair, StoreError};
+use keystore::KeyPair;
 use password::StorePassword;
 use verifier::ClientVerifier;
 
+pub use keystore::StoreError;
 pub use paced::PacedSocket;
 pub use records::MessageRecords;
 

@@ -8,6 +8,7 @@ mod backup;
 mod conversion;
 mod emptied;
 mod encryption;
+mod image;
 mod keeper;
 mod library;
 mod local_sessions;

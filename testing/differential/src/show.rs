@@ -145,6 +145,7 @@ impl Names {
             MultiResult::Data { data, stat } => format!("{data:?} {}", self.stat(&stat)),
             MultiResult::Error(code) => error(code),
             MultiResult::RolledBack => "rolled back".to_owned(),
+            MultiResult::EncodedList { .. } => unreachable!("results are decoded"),
             MultiResult::Keeper { op, response } => format!("{op:?} {response:?}"),
         }
     }

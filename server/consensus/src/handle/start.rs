@@ -172,6 +172,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let history =
         History::open(history_disk, log_room.clone(), member.clone(), replica.clone(), setup.clock.clone());
     let history = Arc::new(history.map_err(unreadable)?);
+    if options.replays_at_start {
+        history.replay().map_err(unreadable)?;
+    }
     let snapshots = Arc::new(
         snapshots.paced(options.cpu_limit_cores.map(|cores| SnapshotPace::new(cores, log_room.clone()))),
     );

@@ -16,6 +16,7 @@ use zke_tree::{
 };
 
 use super::Leadership;
+use crate::space::lock_reserve::LockReserve;
 use crate::space::volume_budget::excess_bytes_max;
 use crate::space::{self, Limits};
 
@@ -93,8 +94,13 @@ impl<R: AsyncRuntime> Leadership<R> {
         let free_bytes = limit.saturating_sub(tree.snapshot_bytes).min(fits_memory_bytes(tree.memory_bytes));
         let rough = |growth_bytes: u64| {
             // The other half of the room remains for batches that are measured exactly.
-            let is_far = self.in_term(term, |state| state.growth_bytes + growth_bytes <= free_bytes / 2);
-            (!is_short && is_far == Some(true)).then(|| Measured {
+            let is_far = self.in_term(term, |state| {
+                let is_far =
+                    !is_short && free_bytes > 0 && state.growth_bytes + growth_bytes <= free_bytes / 2;
+                state.full_at_bytes.take_if(|_| is_far);
+                is_far
+            });
+            (is_far == Some(true)).then(|| Measured {
                 encoded: encoded.clone(),
                 refused: 0,
                 growth_bytes,
@@ -112,31 +118,52 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
         let exact = |state: &State| {
             let memory_bytes = state.memory_bytes();
-            // On a full tree no batch waits, because all growth is refused.
             let is_full = is_short
                 || state.snapshot_bytes() > limit
                 || memory_bytes_max.is_some_and(|max| memory_bytes > max);
             let room_bytes =
                 if is_full { u64::MAX } else { limit + excess_bytes_max(limit) - state.snapshot_bytes() };
+            let used_bytes = self.used_reserve_bytes(term, is_full.then(|| state.nodes_bytes()));
+            let mut reserve = LockReserve::new(shares.sessions_bytes_max, used_bytes);
             let mut growth_bytes: u64 = 0;
             let is_refused = |command: &Command| {
                 let bytes = command.growth_bytes(Some(state));
                 let lacks_room = is_full || growth_bytes + bytes > room_bytes;
-                let is_refused = lacks_room && state.would_grow(command, shares.sessions_bytes_max);
+                let mut is_reserved = || {
+                    let session = state.locking_session(command).and_then(|id| state.session(id));
+                    is_full && session.is_some_and(|own| reserve.take(own.id, own.num_ephemerals(), bytes))
+                };
+                let is_refused =
+                    lacks_room && state.would_grow(command, shares.sessions_bytes_max) && !is_reserved();
                 if !is_refused {
                     growth_bytes += bytes;
                 }
                 is_refused
             };
             let refusals: Vec<bool> = proposal.commands.iter().map(is_refused).collect();
-            let shared_bytes =
-                if is_full { room_bytes } else { room_bytes.min(fits_memory_bytes(memory_bytes)) };
+            // On a full tree, only a batch with locks waits: the use of their reserve is known after all growth is applied.
+            let shared_bytes = match is_full {
+                true if reserve.is_drawn_on() => 0,
+                true => room_bytes,
+                false => room_bytes.min(fits_memory_bytes(memory_bytes)),
+            };
             (refusals, growth_bytes, shared_bytes)
         };
         let (refusals, growth_bytes, room_bytes) = self.core.replica.peek::<R, _>(exact).await;
         let refused = space::refuse(&mut proposal, &refusals);
         let encoded = if refused == 0 { encoded } else { proposal.encode() };
         Ok(Measured { encoded, refused, growth_bytes, room_bytes })
+    }
+
+    /// Returns how much of the reserve for locks is used. `full_bytes` is the size of the nodes if the tree is full.
+    fn used_reserve_bytes(&self, term: u64, full_bytes: Option<u64>) -> u64 {
+        let used = self.in_term(term, |state| {
+            if full_bytes.is_none() || state.growth_bytes == 0 {
+                state.full_at_bytes = full_bytes.map(|bytes| bytes.min(state.full_at_bytes.unwrap_or(bytes)));
+            }
+            Some(full_bytes?.saturating_sub(state.full_at_bytes?))
+        });
+        used.flatten().unwrap_or(0)
     }
 
     /// Whether this member leads, and it or a majority of the voters has reported little room.

@@ -6,7 +6,7 @@
 //! lets its leader wait.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use openraft::impls::EntryPayload;
 use parking_lot::Mutex;
@@ -126,6 +126,8 @@ pub(crate) struct LogRoom {
     reclaim: Notify,
     /// The arguments of the last call of [`LogRoom::keep_from`].
     kept: Mutex<(u64, u64)>,
+    /// Whether that time had not passed at the last check. Appends read this without the lock.
+    is_keeping: AtomicBool,
 }
 
 impl LogRoom {
@@ -140,6 +142,7 @@ impl LogRoom {
             reclaimed_upto: AtomicU64::new(0),
             reclaim: Notify::new(),
             kept: Mutex::default(),
+            is_keeping: AtomicBool::new(false),
         }
     }
 
@@ -164,7 +167,7 @@ impl LogRoom {
         let takes = !self.is_wanted() && self.has_room(bytes, shares);
         if takes {
             self.taken_bytes.fetch_add(bytes, Relaxed);
-            if self.kept.lock().1 > 0 && self.files.filling().is_nearly_full(shares) {
+            if self.is_keeping.load(Relaxed) && self.files.filling().is_nearly_full(shares) {
                 self.review();
             }
         } else {
@@ -250,12 +253,14 @@ impl LogRoom {
     /// Records that the archiver needs the entries from `index` on. This holds until the boot clock shows `until_ms`.
     pub(crate) fn keep_from(&self, index: u64, until_ms: u64) {
         *self.kept.lock() = (index, until_ms);
+        self.is_keeping.store(true, Relaxed);
     }
 
     /// The number of entries up to `last` that are kept for the archiver. They are given up before a write would wait
     /// for their room.
     pub(crate) fn unarchived_entries(&self, last: u64, shares: Shares, now_ms: u64) -> u64 {
         let (first, until_ms) = *self.kept.lock();
+        self.is_keeping.store(now_ms < until_ms, Relaxed);
         // An archiver that has not reached its store yet reports the index 0.
         let is_purged = first > 0 && Some(first) <= self.purged_index();
         let entries = (last + 1).saturating_sub(first.max(self.purged_index().unwrap_or(0)));

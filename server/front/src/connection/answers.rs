@@ -16,6 +16,7 @@ use crate::connection::reads::{self, ReadContext, ReadOutcome, ReplyLimits};
 use crate::connection::replies;
 use crate::requests::Read;
 use crate::telemetry::activity;
+use crate::telemetry::limit_log::Limit;
 use crate::verdict::{Cause, CloseReason};
 
 /// An upper bound on the size of every answer of a fixed length.
@@ -199,6 +200,10 @@ impl Connection {
         // the connection before its client could read anything.
         let len = inner.outbox.ready_bytes().saturating_sub(before);
         inner.outbox.exempt(len, inner.outbox_pause_bytes());
+        if let ReadOutcome::Refused(limit) = answered {
+            self.stats.limits.note(limit, self.peer.ip());
+            answered = ReadOutcome::Whole(1);
+        }
         match answered {
             ReadOutcome::Whole(messages) => {
                 self.count_sent(messages);
@@ -208,14 +213,28 @@ impl Connection {
                 inner.activity.answered(operation, *xid, state.last_zxid(), uptime, took);
             }
             ReadOutcome::Part(messages) => self.count_sent(messages),
-            ReadOutcome::TooLong => {}
+            ReadOutcome::TooLong | ReadOutcome::Refused(_) => {}
             ReadOutcome::WatchesLost => {
-                tracing::warn!(peer = %self.peer, "closing a connection: its watches exceed watchMemoryLimitInKb, or the memory limit is nearly reached");
-                inner.trace.record_cause(Cause::Member(CloseReason::Watches));
-                inner.end(CloseStage::Cut, &self.signals, &self.stats);
-                return ReadOutcome::Whole(0);
+                return self.close_at(inner, Limit::Watches, CloseReason::Watches, CloseStage::Cut);
+            }
+            ReadOutcome::BatchTooLong => {
+                return self.close_at(inner, Limit::BatchReply, CloseReason::LongReply, CloseStage::Flushing);
             }
         }
         answered
+    }
+
+    /// Ends the connection instead of an answer.
+    fn close_at(
+        &self,
+        inner: &mut Inner,
+        limit: Limit,
+        reason: CloseReason,
+        stage: CloseStage,
+    ) -> ReadOutcome {
+        self.stats.limits.note(limit, self.peer.ip());
+        inner.trace.record_cause(Cause::Member(reason));
+        inner.end(stage, &self.signals, &self.stats);
+        ReadOutcome::Whole(0)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zke_consensus::{AsyncRuntime, MemberHandle};
-use zke_tree::{Command, State, WriteOp};
+use zke_tree::{CheckedLists, Command, State, WriteOp};
 use zke_wire::Id;
 
 use super::signals::Signal;
@@ -22,6 +22,7 @@ use crate::connection::pending::Pending;
 use crate::connection::reads::{self, ReplyLimits};
 use crate::relay;
 use crate::requests::Read;
+use crate::telemetry::limit_log::Limit;
 
 /// Methods for the reader task.
 impl Connection {
@@ -81,9 +82,11 @@ impl Connection {
         pending: &Pending,
         member: &MemberHandle<R>,
     ) -> Result<(), Blocked> {
+        let mut lists = CheckedLists::default();
         let extra_bytes = if let Some(op) = &mut op {
             // Apply hashes the expanded lists, which can be a thousand times as long as the request.
-            arrival.bytes += self.with_identities(|identities| op.empty_invalid_lists(identities));
+            lists = self.with_identities(|identities| op.empty_invalid_lists(identities));
+            arrival.bytes += lists.expanded_bytes;
             extra_bytes_of_write(op)
         } else {
             let session = self.session();
@@ -138,6 +141,9 @@ impl Connection {
         let reserved = reserved.or_else(|| share.try_reserve(bytes));
         let reservation = reserved.ok_or(Blocked::Share { bytes })?;
         pending.propose(member, self, identify, command, reservation)?;
+        if lists.is_too_large {
+            self.stats.limits.note(Limit::AclSize, self.peer.ip());
+        }
         if identified.is_some() {
             inner.identities_in_log = identified;
             self.stats.identities_bytes.add(added_bytes);

@@ -11,6 +11,7 @@ use super::signals::Signal;
 use super::unsent::LongText;
 use super::{CloseStage, Connection, Inner, OUTBOX_PAUSE_BYTES};
 use crate::auth::identity::Identities;
+use crate::telemetry::limit_log::Limit;
 use crate::verdict::Cause;
 
 /// Events of one request up to this length are copied for each connection; longer ones are shared until they are
@@ -125,11 +126,7 @@ impl Connection {
 
     pub(super) fn close_unread(&self, inner: &mut Inner) {
         if inner.ending < CloseStage::Cut {
-            tracing::warn!(
-                peer = %self.peer,
-                bytes = inner.outbox.len(),
-                "closing a connection: its client does not read its replies"
-            );
+            self.stats.limits.note(Limit::UnreadReplies, self.peer.ip());
             inner.trace.record_cause(Cause::Unread);
             inner.end(CloseStage::Cut, &self.signals, &self.stats);
         }

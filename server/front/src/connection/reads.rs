@@ -1,27 +1,26 @@
 //! Answers to requests that do not need the log. A request is evaluated against this member's state, the reply is
 //! encoded and the watch is armed in one step, so that the apply thread cannot change the state in between.
 
+mod lists;
 mod parts;
 
 use bytes::BytesMut;
-use zke_tree::{Children, Missed, State, WIDE_FROM};
-use zke_wire::{
-    ChildrenReply, ClientInfo, ErrorCode, Id, OpCode, Response, SessionId, Zxid, encode_event, xid,
-};
+use zke_tree::{Missed, State};
+use zke_wire::{ClientInfo, ErrorCode, Id, OpCode, Response, SessionId, Zxid, encode_event, xid};
 
-use self::parts::{filtered_bytes, has_filter, keeper_read, multi_read_bytes, read_one};
+use self::lists::List;
+pub use self::lists::{exceeds_names_limit, extent_of};
+use self::parts::{Batch, filtered_bytes, has_filter, is_whole_list, keeper_read};
 use crate::connection::fifo::CHEAP_COST_MAX;
-use crate::connection::{ChildrenText, ConnectionId, DataText, LongText, Watches};
+use crate::connection::{ConnectionId, DataText, LongText, Watches};
 use crate::requests::{Read, ReadOp, SetWatches, keeper};
+use crate::telemetry::limit_log::Limit;
 use crate::telemetry::stats::{Amounts, Namespaces};
 
 /// Maximum size of the data and names in the answer to a multiRead, since a small request can ask for one large node
-/// thousands of times. Beyond it, the answer is MarshallingError. ZooKeeper's clients accept 1 MiB unless configured
-/// otherwise.
+/// thousands of times. ZooKeeper's clients accept 1 MiB unless configured otherwise, and Pulsar accepts 10 MiB. A
+/// multiRead of one node has only the limits of that read.
 const MULTI_READ_MAX_BYTES: usize = 16 << 20;
-/// Maximum length of the names in the answer to a getChildren, for a node with fewer than 10,000 children. Beyond it,
-/// the answer is MarshallingError. The names of wider nodes are not copied.
-const COPIED_NAMES_MAX_BYTES: usize = 16 << 20;
 /// The number of watches that are set in one step, which takes less than a millisecond. Writes may be applied between
 /// two steps. Nothing is missed, because each path is compared with the state at the moment when its watch is armed.
 const WATCHES_AT_A_TIME: usize = 500;
@@ -95,6 +94,11 @@ pub enum ReadOutcome {
     TooLong,
     /// There is no memory for a setWatches. Clients ignore an error reply to it, so the connection must be closed.
     WatchesLost,
+    /// The reply to a multiRead exceeds its limit, so the connection must be closed. With ZooKeeper, the client closes it
+    /// when it sees the length. Pulsar then reads each node alone, but it treats every error code as final.
+    BatchTooLong,
+    /// An error is written as the reply, because of this limit.
+    Refused(Limit),
 }
 
 /// Estimates how long an answer takes, as the number of bytes that could be copied in that time.
@@ -102,6 +106,7 @@ pub fn cost(read: &Read, state: &State) -> usize {
     let more = match read {
         Read::Ping
         | Read::Refused(_)
+        | Read::LongReconfig
         | Read::Close
         | Read::FeatureFlags
         | Read::Sync { .. }
@@ -179,8 +184,7 @@ pub fn answer(
         if matches!(read, Read::SetWatches(_)) {
             return ReadOutcome::WatchesLost;
         }
-        Response::Error(ErrorCode::ThrottledOp).encode(xid, zxid, out);
-        return ReadOutcome::Whole(1);
+        return refuse(Limit::Watches, ErrorCode::ThrottledOp, xid, zxid, out);
     }
     let response = match read {
         Read::Ping => {
@@ -193,32 +197,49 @@ pub fn answer(
             return ReadOutcome::Whole(1);
         }
         Read::Refused(code) => Response::Error(*code),
+        Read::LongReconfig => return refuse(Limit::Servers, ErrorCode::BadArguments, xid, zxid, out),
         Read::Sync { path } => Response::Sync { path: path.clone() },
         Read::Close => Response::Empty,
         Read::WhoAmI => who_am_i(context.identities),
         Read::MultiRead { ops } => {
+            if let [op] = &ops[..]
+                && is_whole_list(op)
+                && let Ok(list) = List::read(state, op.path(), context)
+            {
+                let list =
+                    List { with_stat: op.op() != OpCode::GetChildren, in_multi: Some(op.op()), ..list };
+                return list.answer(xid, zxid, context, max_bytes, out, long);
+            }
             let reads = state.reads_of(context.identities);
             let around_bytes = (ops.len() + 1) * AROUND_BYTES;
-            match multi_read_bytes(&reads, ops) {
-                bytes if bytes > MULTI_READ_MAX_BYTES => Response::Error(ErrorCode::MarshallingError),
-                bytes if bytes + around_bytes > max_bytes => return ReadOutcome::TooLong,
-                bytes => {
-                    let results = ops.iter().map(|op| read_one(&reads, op, context));
-                    if bytes > copied_max_bytes {
-                        *long = shared(Response::Multi { results: results.collect() });
-                    } else {
-                        out.reserve(bytes + around_bytes);
-                        Response::encode_results(results, xid, zxid, out);
-                    }
-                    return ReadOutcome::Whole(1);
+            let batch = Batch::measure(&reads, ops, max_bytes);
+            match &ops[..] {
+                _ if batch.bytes <= MULTI_READ_MAX_BYTES => {}
+                [op] if has_filter(op) => {
+                    return refuse(Limit::ListReply, ErrorCode::MarshallingError, xid, zxid, out);
                 }
+                [_] => {}
+                _ => return ReadOutcome::BatchTooLong,
             }
+            if batch.bytes + around_bytes > max_bytes {
+                return ReadOutcome::TooLong;
+            }
+            let results = ops.iter().map(|op| batch.read(op, context));
+            if batch.bytes > copied_max_bytes {
+                *long = shared(Response::Multi { results: results.collect() });
+            } else {
+                out.reserve(batch.bytes + around_bytes);
+                Response::encode_results(results, xid, zxid, out);
+            }
+            return ReadOutcome::Whole(1);
         }
         Read::FeatureFlags => keeper::feature_flags(),
         Read::FilteredList { list, watch } => {
             let reads = state.reads_of(context.identities);
             let response = match filtered_bytes(&reads, &list.path) {
-                bytes if bytes > MULTI_READ_MAX_BYTES => Response::Error(ErrorCode::MarshallingError),
+                bytes if bytes > MULTI_READ_MAX_BYTES => {
+                    return refuse(Limit::ListReply, ErrorCode::MarshallingError, xid, zxid, out);
+                }
                 bytes if bytes + AROUND_BYTES > max_bytes => return ReadOutcome::TooLong,
                 _ => keeper_read(&reads, list, context),
             };
@@ -250,29 +271,17 @@ pub fn answer(
         },
         Read::GetAcl { path } => match state.get_acl(path, context.identities) {
             Ok((acl, stat)) => Response::Acl { acl, stat },
+            Err(code @ ErrorCode::MarshallingError) => return refuse(Limit::AclSize, code, xid, zxid, out),
             Err(code) => Response::Error(code),
         },
-        Read::GetChildren { path, watch, with_stat } => match state.child_names(path, context.identities) {
-            Ok((children, stat)) => {
-                let (count, name_bytes) = extent_of(&children);
-                let reply = ChildrenReply { xid, zxid, count, name_bytes, stat: with_stat.then_some(stat) };
-                if !reply.fits() || exceeds_names_limit(count, name_bytes) {
-                    Response::Error(ErrorCode::MarshallingError)
-                } else if reply.bytes() > max_bytes {
-                    return ReadOutcome::TooLong;
-                } else {
-                    if *watch {
-                        context.watches.lock().arm_child(path, context.connection);
-                    }
-                    context.count(path, name_bytes);
-                    match children {
-                        Children::Few(names) => reply.encode(names, out),
-                        Children::Many(names) => {
-                            *long = Some(LongText::Children(ChildrenText::new(reply, names)))
-                        }
-                    }
-                    return ReadOutcome::Whole(1);
+        Read::GetChildren { path, watch, with_stat } => match List::read(state, path, context) {
+            Ok(list) => {
+                let list = List { with_stat: *with_stat, ..list };
+                let outcome = list.answer(xid, zxid, context, max_bytes, out, long);
+                if *watch && outcome == ReadOutcome::Whole(1) {
+                    context.watches.lock().arm_child(path, context.connection);
                 }
+                return outcome;
             }
             Err(code) => Response::Error(code),
         },
@@ -316,18 +325,9 @@ pub fn answer(
     ReadOutcome::Whole(1)
 }
 
-/// Whether a list of children is refused because some member would have to copy too much. The kind of [`Children`] must
-/// not decide this: it differs between a member that applied the log and one that loaded a snapshot.
-pub fn exceeds_names_limit(count: usize, name_bytes: usize) -> bool {
-    count < WIDE_FROM as usize && name_bytes > COPIED_NAMES_MAX_BYTES
-}
-
-/// Returns the number of names, and their total length.
-pub fn extent_of(children: &Children<&[u8]>) -> (usize, usize) {
-    match children {
-        Children::Few(names) => (names.len(), names.iter().map(|name| name.len()).sum()),
-        Children::Many(names) => (names.num_children(), names.bytes()),
-    }
+fn refuse(limit: Limit, code: ErrorCode, xid: i32, zxid: Zxid, out: &mut BytesMut) -> ReadOutcome {
+    Response::Error(code).encode(xid, zxid, out);
+    ReadOutcome::Refused(limit)
 }
 
 fn sets_watches(read: &Read) -> bool {

@@ -8,16 +8,19 @@ use std::io;
 use std::mem::{Discriminant, discriminant};
 use std::net::IpAddr;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use zke_consensus::NotServing;
 use zke_net::log_limiter::LogLimiter;
-use zke_wire::{FrameError, Zxid};
+use zke_wire::{FrameDecoder, FrameError, Zxid};
 
 use crate::auth::identity::AuthError;
 use crate::auth::sasl::SaslError;
 use crate::telemetry::keep;
+use crate::telemetry::limit_log::Limit;
+use crate::telemetry::stats::Stats;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of logged refusals that are kept for display.
@@ -80,8 +83,24 @@ pub enum Reason {
     Foreign,
 }
 
+impl Reason {
+    /// Returns the limit behind this refusal, if ZooKeeper does not have it.
+    fn limit(&self) -> Option<Limit> {
+        match self {
+            Self::OpenFiles { .. } => Some(Limit::OpenFiles),
+            Self::Flood => Some(Limit::SilentConnections),
+            Self::Credentials(AuthError::TooMany) => Some(Limit::Identities),
+            Self::Frame(FrameError::TooLong { max_len: FrameDecoder::REQUEST_LEN_MAX, .. }) => {
+                Some(Limit::RequestSize)
+            }
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub struct RefusalLog {
+    stats: Arc<Stats>,
     lines: LogLimiter<Discriminant<Reason>>,
     recent: Mutex<VecDeque<Refusal>>,
 }
@@ -94,15 +113,16 @@ pub struct Refusal {
     pub text: String,
 }
 
-impl Default for RefusalLog {
-    fn default() -> Self {
-        Self { lines: LogLimiter::new(INTERVAL), recent: Mutex::default() }
-    }
-}
-
 impl RefusalLog {
+    pub(crate) fn new(stats: Arc<Stats>) -> Self {
+        Self { stats, lines: LogLimiter::new(INTERVAL), recent: Mutex::default() }
+    }
+
     /// Logs that a client was refused, if a line is due. `address` is `None` if it is not known.
     pub fn log(&self, address: Option<IpAddr>, reason: &Reason) {
+        if let Some((limit, address)) = reason.limit().zip(address) {
+            self.stats.limits.note(limit, address);
+        }
         let due = self.is_due(address, reason, Instant::now());
         if due.is_some() && !matches!(reason, Reason::NonFatalSasl(_) | Reason::IgnoredPassword) {
             let text = reason.to_string().chars().take(TEXT_MAX_CHARS).collect();
@@ -144,7 +164,7 @@ mod tests {
 
     #[test]
     fn refusals_are_logged_once_a_minute_per_reason_and_address() {
-        let (lines, begun) = (RefusalLog::default(), Instant::now());
+        let (lines, begun) = (RefusalLog::new(Arc::default()), Instant::now());
         let frame = |length| Reason::Frame(FrameError::TooLong { length, max_len: 10 });
         assert_eq!(lines.is_due(address(1), &too_many(), begun), Some(0));
         assert_eq!(lines.is_due(address(1), &too_many(), begun), None);

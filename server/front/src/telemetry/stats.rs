@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use zke_storage::Flushes;
 use zke_wire::EventKind;
 
+use crate::telemetry::limit_log::LimitLog;
 use crate::verdict::Reason;
 pub use namespaces::Namespaces;
 
@@ -53,6 +54,7 @@ pub struct Stats {
     pub throttle_waits: Counter,
     /// Long requests that were refused because the memory for incomplete requests was used up.
     pub large_requests_rejected: Counter,
+    pub limits: LimitLog,
     /// Verdicts about ended sessions, in the order of [`Reason::ALL`].
     pub sessions_ended: [Counter; Reason::ALL.len()],
     /// Commands that were applied here, from any member.
@@ -112,6 +114,7 @@ impl Default for Stats {
             tls_failures: Counter::default(),
             throttle_waits: Counter::default(),
             large_requests_rejected: Counter::default(),
+            limits: LimitLog::default(),
             sessions_ended: Default::default(),
             commits: Counter::default(),
             elections: Counter::default(),

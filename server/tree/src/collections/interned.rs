@@ -82,7 +82,7 @@ impl<T: Eq + Hash> Interned<T> {
 
     /// The memory of the tables, without the values.
     pub fn memory_bytes(&self) -> u64 {
-        self.items.memory_bytes() + BYTES_PER_SLOT * u64::from(self.end())
+        self.items.memory_bytes() + BYTES_PER_SLOT * self.items.len() as u64
     }
 
     fn find(&self, value: &Arc<T>) -> Option<Slot> {

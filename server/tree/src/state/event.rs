@@ -28,6 +28,19 @@ pub struct Applied<'a> {
     pub events: &'a [Event],
     /// Quotas that the command exceeded, or would have exceeded.
     pub over_quota: &'a [OverQuota],
+    /// The limit that refused the command.
+    pub refused_by: Option<ApplyLimit>,
+}
+
+/// A limit that ZooKeeper does not have, and that is checked at apply. It is the same on all members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ApplyLimit {
+    /// The number of a session's ephemeral nodes, or the length of their paths.
+    Ephemerals,
+    /// The nodes that one request deletes recursively.
+    RemovedNodes,
+    /// The number of servers in the configuration.
+    Servers,
 }
 
 /// The reply to a command that succeeded.

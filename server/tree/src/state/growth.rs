@@ -4,7 +4,7 @@
 //! it is the same on all members.
 
 use bytes::Bytes;
-use zke_wire::{Acl, Id};
+use zke_wire::{Acl, CreateMode, Id, SessionId};
 
 use crate::acl::list_record::{ENTRY_BYTES, NUMBERS_BYTES};
 use crate::entries::command::{Command, WriteOp};
@@ -21,6 +21,10 @@ pub const GROWTH_PER_BYTE_MAX: u64 = 8;
 /// comes closest. Two steps can be larger: longer data can need the next size class, and the names of a node's children
 /// are copied when it reaches [`WIDE_FROM`](crate::WIDE_FROM).
 pub const MEMORY_PER_GROWTH_BYTE_MAX: u64 = 16;
+
+/// The most that a write for a lock or an election may add to a snapshot. The registration of a Kafka broker or a Helix
+/// participant has some hundred bytes.
+const LOCK_BYTES_MAX: u64 = 2 << 10;
 
 /// The longest suffix of a sequential node.
 const SUFFIX_BYTES: u64 = 11;
@@ -70,6 +74,19 @@ fn op_bytes(op: &WriteOp, state: Option<&State>) -> u64 {
     }
 }
 
+/// Whether a create makes an ephemeral node or a container. `None` for other operations.
+fn is_transient(op: &WriteOp) -> Option<bool> {
+    match op {
+        WriteOp::CreateContainer { .. } => Some(true),
+        WriteOp::CreateTtl { .. } => Some(false),
+        WriteOp::Create { flags, .. } | WriteOp::CreateIfNotExists { flags, .. } => Some(
+            CreateMode::from_flags(*flags)
+                .is_ok_and(|mode| mode.is_ephemeral() || mode == CreateMode::Container),
+        ),
+        _ => None,
+    }
+}
+
 fn restored_bytes(batch: &RestoreBatch, state: Option<&State>) -> u64 {
     let node_bytes = |node: &RestoreNode| {
         let data = node.data.as_ref().map_or(0, Bytes::len) as u64;
@@ -94,10 +111,32 @@ impl State {
     /// An estimate of the resident memory of this state, including the tables that a snapshot of it needs. It is kept up
     /// to date, so this call is cheap.
     ///
-    /// It includes the slots of deleted nodes, which a restored state does not have. It can therefore differ between
+    /// It leaves out what deleted nodes have left for new ones, so deletes always lower it. It can differ a little between
     /// members, and no result of a command may depend on it.
     pub fn memory_bytes(&self) -> u64 {
         self.tree.memory_bytes() + self.sessions.memory_bytes()
+    }
+
+    /// The part of [`State::snapshot_bytes`] that is not for sessions.
+    pub fn nodes_bytes(&self) -> u64 {
+        self.snapshot_bytes() - self.sessions_bytes()
+    }
+
+    /// Returns the session of a small write that can be part of a lock or an election: it creates only ephemeral nodes
+    /// and containers, perhaps in a multi that also updates an epoch, or it creates a parent that exists already.
+    pub fn locking_session(&self, command: &Command) -> Option<SessionId> {
+        let (session, op) = command.client_write()?;
+        let is_for_lock = match op {
+            WriteOp::Multi { ops } => {
+                let mut creates = ops.iter().filter_map(is_transient).peekable();
+                creates.peek().is_some() && creates.all(|is_transient| is_transient)
+            }
+            WriteOp::Create { path, flags: 0, .. } | WriteOp::CreateIfNotExists { path, flags: 0, .. } => {
+                self.tree.find(path).is_some()
+            }
+            op => is_transient(op) == Some(true),
+        };
+        (is_for_lock && op_bytes(op, Some(self)) <= LOCK_BYTES_MAX).then_some(session)
     }
 
     /// Whether `command` would make the tree larger than it is now. A client needs a session to delete data, so a new
@@ -132,6 +171,29 @@ mod tests {
 
     fn delete(path: &str) -> WriteOp {
         WriteOp::Delete { path: path.to_owned(), version: -1 }
+    }
+
+    #[test]
+    fn only_small_writes_without_a_lasting_node_are_for_locks() {
+        let with = |path: &str, flags, bytes| {
+            let data = Some(vec![0; bytes].into());
+            WriteOp::Create { path: path.to_owned(), data, acl: Vec::new(), flags, with_stat: false }
+        };
+        let multi = |ops: &[WriteOp]| WriteOp::Multi { ops: ops.to_vec() };
+        for (op, expected) in [
+            (with("/lock", 3, 500), true),
+            (with("/lock", 1, 5_000), false),
+            (with("/locks", 4, 0), true),
+            (create("/zookeeper"), true),
+            (with("/zookeeper", 2, 0), false),
+            (create("/new"), false),
+            (multi(&[with("/controller", 1, 50), set("/zookeeper", b"10")]), true),
+            (multi(&[with("/controller", 1, 50), create("/new")]), false),
+            (multi(&[delete("/zookeeper"), create("/zookeeper")]), false),
+            (multi(&[set("/zookeeper", b"10")]), false),
+        ] {
+            assert_eq!(State::new().locking_session(&client(op.clone())).is_some(), expected, "{op:?}");
+        }
     }
 
     #[test]

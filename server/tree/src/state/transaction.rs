@@ -21,7 +21,7 @@ use crate::entries::configuration::{CONFIG_PATH, CONFIG_VERSION, Configuration, 
 use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL, scheme_level};
 use crate::entries::owner::{Owner, TTL_MS_MAX};
 use crate::entries::proposal::Settings;
-use crate::state::event::{Event, Reply, Table};
+use crate::state::event::{ApplyLimit, Event, Reply, Table};
 use crate::state::session::{Session, Sessions};
 use crate::state::undo::Undo;
 use crate::tree::quota::{self, OverQuota, Quota};
@@ -37,6 +37,7 @@ pub(crate) struct Transaction<'a> {
     pub settings: Settings,
     pub events: &'a mut Vec<Event>,
     pub over_quota: &'a mut Vec<OverQuota>,
+    pub refused_by: &'a mut Option<ApplyLimit>,
     /// The changes so far, if this is a multi.
     pub undo: Option<Vec<Undo>>,
     pub apply_level: u32,
@@ -237,9 +238,10 @@ impl Transaction<'_> {
     }
 
     /// Refuses a configuration with too many servers.
-    fn bounded(&self, configuration: Configuration) -> Result<Configuration, ErrorCode> {
+    fn bounded(&mut self, configuration: Configuration) -> Result<Configuration, ErrorCode> {
         let fits = self.apply_level < BOUNDED_APPLY_LEVEL
             || configuration.servers().count() <= Configuration::SERVERS_MAX;
+        *self.refused_by = (!fits).then_some(ApplyLimit::Servers);
         if fits { Ok(configuration) } else { Err(ErrorCode::BadArguments) }
     }
 
@@ -292,6 +294,7 @@ impl Transaction<'_> {
         if self.apply_level >= BOUNDED_APPLY_LEVEL
             && kind.owner.session().is_some_and(|session| !self.sessions.has_room(session, path.len()))
         {
+            *self.refused_by = Some(ApplyLimit::Ephemerals);
             return Err(ErrorCode::QuotaExceeded);
         }
         let quota = self.within_quota(&path, Usage::of_created(data))?;

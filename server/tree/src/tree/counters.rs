@@ -15,7 +15,7 @@ const EXTRA_TABLES_BYTES: u64 = 48;
 impl Tree {
     /// The tree's part of [`State::memory_bytes`](crate::State::memory_bytes).
     pub fn memory_bytes(&self) -> u64 {
-        let nodes = self.nodes.memory_bytes() + BYTES_PER_SLOT * u64::from(self.nodes.end());
+        let nodes = self.nodes.memory_bytes() + BYTES_PER_SLOT * self.nodes.len() as u64;
         let extras = self.extras.memory_bytes() + EXTRA_TABLES_BYTES * self.extras.len() as u64;
         // The nodes of a map can be half empty.
         let quotas = (2 * size_of::<(Slot, QuotaText)>() * self.quota_texts.len()) as u64;

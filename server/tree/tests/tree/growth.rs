@@ -72,7 +72,7 @@ fn restored(state: &mut State) -> State {
 }
 
 #[test]
-fn the_memory_is_the_same_after_a_restore_and_deletes_free_all_but_the_slots() {
+fn the_memory_is_the_same_after_a_restore_and_deletes_free_all_of_it() {
     let (session, mut ensemble) = (SessionId(1), Ensemble::new());
     ensemble.apply(Command::CreateSession { session, password: [1; 16], timeout_ms: 4_000 });
     let empty = ensemble.state.memory_bytes();
@@ -101,7 +101,6 @@ fn the_memory_is_the_same_after_a_restore_and_deletes_free_all_but_the_slots() {
     ];
     assert!(matches!(each, [64..96, 264..320, 640..768]), "{each:?} bytes for each node");
     assert_eq!(restored(&mut ensemble.state).memory_bytes(), ensemble.state.memory_bytes());
-    // The slots of the node, of its additional fields, and of its list.
-    assert_eq!(write_all(&mut ensemble, &|path, _| WriteOp::Delete { path, version: -1 }), 56 + 60 + 40);
+    assert_eq!(write_all(&mut ensemble, &|path, _| WriteOp::Delete { path, version: -1 }), 0);
     assert_eq!(restored(&mut ensemble.state).memory_bytes(), empty);
 }

@@ -54,6 +54,7 @@ pub struct ArchiveLog {
 
 impl ArchiveLog {
     pub(super) fn run(&self) -> Outcome<Report> {
+        self.to.expect_destination()?;
         let members = self.members()?;
         if let Some(warning) = self.secrets()?.0.endpoint_warning(&self.to) {
             eprintln!("warning: {warning}");

@@ -72,6 +72,7 @@ pub struct Backup {
 impl Backup {
     pub(super) fn run(&self) -> Outcome<Report> {
         expect_name(&self.name)?;
+        self.to.expect_destination()?;
         let spec = self.spec.clone().filter(|spec| !spec.is_empty());
         if spec
             .as_ref()

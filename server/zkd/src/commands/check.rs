@@ -1,6 +1,6 @@
 //! `zkd check`: explains a configuration, and reads the files that it names with the server's own code.
 //!
-//! The configuration may be meant for another machine or user. A file that only they would find or read causes a warning.
+//! The configuration may be meant for another machine or user. A file or a password that is not there yet causes only a warning.
 
 mod directories;
 mod ports;
@@ -21,7 +21,7 @@ use crate::access::{Access, AccessError};
 use crate::config::{self, Config, Report};
 use crate::follow;
 use crate::membership::Membership;
-use crate::tls::TlsError;
+use crate::tls::{StoreError, TlsError};
 
 #[derive(Debug, Clone, Args)]
 pub struct Check {
@@ -38,7 +38,8 @@ pub struct Check {
 
 impl Check {
     pub(super) fn run(self) -> ExitCode {
-        match config::check(&self.file.or(self.config).unwrap_or_default(), &self.properties) {
+        let file = self.file.or(self.config).unwrap_or_default();
+        match config::check(&file, &self.properties, &config::variables().collect()) {
             Ok(mut report) => {
                 if let Some(config) = report.config.take() {
                     check_files(&config, &mut report);
@@ -86,10 +87,16 @@ fn read_files(config: &Config) -> Vec<Error> {
 
 /// Returns advice if the server may not get this error.
 fn doubt(error: &Error, data_dir: &Path) -> Option<&'static str> {
+    let tls = match error.downcast_ref::<AccessError>() {
+        Some(AccessError::Tls(tls)) => Some(tls),
+        _ => error.downcast_ref::<TlsError>(),
+    };
+    if matches!(tls, Some(TlsError::Store { source: StoreError::NoPassword, .. })) {
+        return Some("If a variable such as ZKD_SSL_KEYSTORE_PASSWORD has it, set that for this check too");
+    }
     match error.chain().find_map(|cause| cause.downcast_ref::<io::Error>())?.kind() {
         ErrorKind::NotFound => {
-            let has_folder = file_of(error).and_then(Path::parent).is_some_and(Path::exists);
-            (!has_folder && !data_dir.exists()).then_some("Repeat the check on the server's machine")
+            Some("Copy the file before the start, and repeat the check on the server's machine")
         }
         ErrorKind::PermissionDenied => (!is_own(data_dir)).then_some("Repeat the check with sudo"),
         _ => None,
@@ -98,18 +105,6 @@ fn doubt(error: &Error, data_dir: &Path) -> Option<&'static str> {
 
 fn is_own(dir: &Path) -> bool {
     dir.metadata().is_ok_and(|dir| dir.uid() == rustix::process::geteuid().as_raw())
-}
-
-fn file_of(error: &Error) -> Option<&Path> {
-    let tls = match error.downcast_ref::<AccessError>() {
-        Some(AccessError::Read { path, .. }) => return Some(path),
-        Some(AccessError::Tls(tls)) => tls,
-        _ => error.downcast_ref::<TlsError>()?,
-    };
-    match tls {
-        TlsError::Read { path, .. } | TlsError::PasswordPath { store: path, .. } => Some(path),
-        _ => None,
-    }
 }
 
 /// Reads the files again as the owner of the `dataDir`, if this process is root. Returns warnings, because the server

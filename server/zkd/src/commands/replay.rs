@@ -96,6 +96,7 @@ impl Replay {
     }
 
     fn write(&self, past: &Past<'_>, plan: &Plan, to: &Location, access: &Access) -> Outcome<Artifact> {
+        to.expect_destination()?;
         let keys = access.keys.clone().map(Keys::for_backup).transpose()?;
         let id = plan.base.path.split('/').next().unwrap_or_default();
         Ok(match to {

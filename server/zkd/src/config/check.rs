@@ -1,5 +1,6 @@
 //! `zkd check FILE`: reports the effect of each line of a `zoo.cfg`, before anybody relies on it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -9,11 +10,11 @@ use zke_net::causes::chain;
 use zke_storage::disk::links;
 
 use super::properties::Property;
-use super::settings::{Origin, flaw_of_key};
+use super::settings::{Origin, Setting, flaw_of_key};
 use super::zoo_cfg::{self, Trusted};
 use super::{
-    Config, ConfigError, new_settings, properties, read_dynamic_file, read_myid, read_text, secrecy,
-    start_scripts,
+    Config, ConfigError, NOT_A_DIGEST, add_variables, new_settings, properties, read_dynamic_file, read_myid,
+    read_text, secrecy,
 };
 
 /// The explanation for a key that needs other lines to have an effect, or that only shares a prefix with a known key.
@@ -56,15 +57,21 @@ enum Verdict {
     Same,
     Differs(&'static str),
     Ignored(&'static str),
+    Replaced(Origin),
     Unknown,
     Refused(String),
 }
 
 /// Checks `file`, which may be meant for another machine. Without a `myid`, assumes the first server in the file.
+/// The `variables` of the environment apply as at a start.
 ///
 /// # Errors
 /// [`ConfigError`] if a file cannot be read.
-pub fn check(file: &Path, properties: &[(String, String)]) -> Result<Report, ConfigError> {
+pub fn check(
+    file: &Path,
+    properties: &[(String, String)],
+    variables: &BTreeMap<String, String>,
+) -> Result<Report, ConfigError> {
     let text = read_text(file)?;
     let mut settings = new_settings(properties);
     settings.add_file(file, &text);
@@ -74,11 +81,14 @@ pub fn check(file: &Path, properties: &[(String, String)]) -> Result<Report, Con
         let number = stated.iter().find_map(|(_, property)| property.key.strip_prefix("server."));
         number.unwrap_or("1").to_owned()
     };
+    let mut replaced = Vec::new();
     let read = read_dynamic_file(&mut settings).and_then(|()| {
         if let Some(servers) = servers {
             stated.extend(self::stated(&servers, &read_text(&servers)?));
         }
-        start_scripts::refuse_lost_options(&settings, file, "the configuration file")?;
+        add_variables(&mut settings, file, variables)?;
+        let is_variable = |setting: &&Setting| matches!(setting.origin, Origin::Variable { .. });
+        replaced.extend(settings.left().iter().filter(is_variable).cloned());
         let myid = |dir: &Path| {
             let path = dir.join("myid");
             links::check(&path).map_err(|source| ConfigError::Read { path, source })?;
@@ -100,7 +110,7 @@ pub fn check(file: &Path, properties: &[(String, String)]) -> Result<Report, Con
     };
     let starts = config.is_some();
     let dropped = settings.dropped().to_vec();
-    let left = settings.into_left();
+    let left = settings.left();
     let lines = stated.into_iter().map(|(file, property)| {
         let key = property.key.strip_prefix("zookeeper.").unwrap_or(&property.key);
         let stands_here = |origin: &Origin| matches!(origin, Origin::Line { file: at, line } if **at == *file && *line == property.line);
@@ -108,8 +118,10 @@ pub fn check(file: &Path, properties: &[(String, String)]) -> Result<Report, Con
         // Parsing stops at a refusal, so `left` may then also contain settings that have an effect.
         let is_left = left.iter().any(|setting| stands_here(&setting.origin));
         let is_dropped = dropped.iter().any(stands_here);
+        let variable = replaced.iter().find(|setting| setting.key == key);
         let verdict = match (refusal, keys::effect(key)) {
             (Some((_, problem)), _) => Verdict::Refused(problem.clone()),
+            (None, _) if let Some(variable) = variable => Verdict::Replaced(variable.origin.clone()),
             (None, _) if is_dropped => Verdict::Ignored(DROPPED),
             (None, Some(Effect::NotNeeded(why) | Effect::NotServed(why))) if is_left => Verdict::Ignored(why),
             (None, Some(_)) if is_left && starts && property.value.is_empty() => Verdict::Ignored("it has no value"),
@@ -124,6 +136,13 @@ pub fn check(file: &Path, properties: &[(String, String)]) -> Result<Report, Con
         Line { place: format!("{}:{}", file.display(), property.line), setting, verdict }
     });
     let mut report = Report { lines: lines.collect(), findings: Vec::new(), config, starts };
+    // The lines above explain most settings of the files.
+    let is_unexplained = |origin: &Origin, text: &str| {
+        starts && (!matches!(origin, Origin::Line { .. }) || text.contains(NOT_A_DIGEST))
+    };
+    for (origin, text) in settings.warnings().filter(|(origin, text)| is_unexplained(origin, text)) {
+        report.warn(&format!("{origin}: {text}"));
+    }
     problem.iter().for_each(|problem| report.refuse(problem));
     Ok(report)
 }
@@ -141,6 +160,7 @@ impl fmt::Display for Report {
                 Verdict::Same => writeln!(f, "{place}: {setting}: as in ZooKeeper")?,
                 Verdict::Differs(how) => writeln!(f, "{place}: {setting}: DIFFERS: {how}")?,
                 Verdict::Ignored(why) => writeln!(f, "{place}: {setting}: NO EFFECT: {why}")?,
+                Verdict::Replaced(by) => writeln!(f, "{place}: {setting}: NO EFFECT: {by} replaces it")?,
                 Verdict::Unknown => {
                     writeln!(f, "{place}: {setting}: UNKNOWN: no key of ZooKeeper 3.9 or of zkd")?
                 }

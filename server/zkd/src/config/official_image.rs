@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use super::image_volumes::{self, DATA_VOLUME, LOG_VOLUME, OTHER_IMAGES, log_is_in};
+use super::other_images::{self, KAFKA_OPTS, OtherImages, SERVER_IDS};
 use super::secrecy::KeyFilter;
 use super::settings::{Origin, Settings};
 use super::zoo_cfg::{self, Trusted};
@@ -14,7 +16,7 @@ use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, start_
 
 /// Each variable with its key, and with the image's default if it differs from that of zkd.
 const KEYS: [(&str, &str, Option<&str>); 11] = [
-    ("ZOO_DATA_DIR", "dataDir", Some("/data")),
+    ("ZOO_DATA_DIR", "dataDir", Some(DATA_VOLUME)),
     ("ZOO_DATA_LOG_DIR", "dataLogDir", None),
     ("ZOO_TICK_TIME", "tickTime", Some("2000")),
     ("ZOO_INIT_LIMIT", "initLimit", Some("5")),
@@ -31,28 +33,6 @@ const LINES: [&str; 2] = ["ZOO_SERVERS", "ZOO_CFG_EXTRA"];
 /// Variables with options of a JVM. Only `-D` has an effect.
 const JVM_FLAGS: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
 const OTHERS: [&str; 3] = ["ZOO_CONF_DIR", "ZOO_MY_ID", "ZOO_PORT"];
-/// The variables of Bitnami's image that restrict access, each with the way to do that in zkd.
-const BITNAMI_SECURITY: [(&str, &str); 3] = [
-    (
-        "ZOO_ENABLE_AUTH",
-        "name a JAAS file in JVMFLAGS with -Djava.security.auth.login.config=FILE, and set the ACL of /",
-    ),
-    ("ZOO_ENABLE_QUORUM_AUTH", QUORUM_TLS),
-    ("ZOO_TLS_QUORUM_ENABLE", QUORUM_TLS),
-];
-const QUORUM_TLS: &str = "write sslQuorum=true and name certificates in ZOO_CFG_EXTRA";
-const PREFIX: &str = "ZOO_";
-/// The volume in which the official image keeps its log.
-const LOG_VOLUME: &str = "/datalog";
-/// The `dataDir` and `dataLogDir` of Bitnami's and Confluent's images. The relative ones are their places if the old
-/// volume is now mounted as the data directory.
-const OTHER_IMAGES: [(&str, &str); 5] = [
-    ("/bitnami/zookeeper/data", "/bitnami/zookeeper/dataLog"),
-    ("/var/lib/zookeeper/data", "/var/lib/zookeeper/log"),
-    ("/var/lib/zookeeper", "/var/lib/zookeeper"),
-    ("zookeeper/data", "zookeeper/dataLog"),
-    ("data", "log"),
-];
 
 /// The environment, without empty variables.
 pub(super) struct Variables(BTreeMap<String, String>);
@@ -65,6 +45,17 @@ impl Variables {
     }
 
     pub fn config(&self, settings: &mut Settings) -> Result<Config, ConfigError> {
+        let (mut others, before) = (OtherImages::of(&self.0, is_known), settings.clone());
+        // An invalid value in a variable of another image does not stop the start. Each round ignores one more of them.
+        loop {
+            match self.config_with(&others, settings) {
+                Err(error) if others.ignore_cause(&error) => settings.clone_from(&before),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    fn config_with(&self, others: &OtherImages, settings: &mut Settings) -> Result<Config, ConfigError> {
         for name in JVM_FLAGS {
             for property in self.words(name).filter_map(|flag| flag.strip_prefix("-D")) {
                 let (key, value) = property.split_once('=').unwrap_or((property, ""));
@@ -73,20 +64,24 @@ impl Variables {
             }
         }
         let file = Path::new(self.get("ZOO_CONF_DIR").unwrap_or("/conf")).join("zoo.cfg");
-        match read_text(&file) {
+        let has_file = match read_text(&file) {
             Err(ConfigError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {
                 self.refuse_list_of_hosts()?;
-                self.refuse_lost_security()?;
                 self.add_to(settings);
+                false
             }
-            text => settings.add_file(&file, &text?),
-        }
-        // Unknown variables are added but never taken, so each causes a warning.
-        for name in self.0.keys().filter(|name| name.starts_with(PREFIX) && !is_known(name)) {
-            settings.add_line(name, name);
-        }
+            text => text.map(|text| settings.add_file(&file, &text)).map(|()| true)?,
+        };
         read_dynamic_file(settings)?;
         settings.add_environment(self.0.clone().into_iter());
+        if has_file {
+            others.beside_file(&file).add_to(settings);
+        } else {
+            self.add_port(settings);
+            others.add_to(settings);
+            self.add_defaults(others, settings);
+        }
+        others.refuse_lost_security(settings)?;
         let place = "the variable SERVER_JVMFLAGS";
         start_scripts::refuse_lost_options(settings, &file, place)?;
         let mut unread = self.0.clone();
@@ -95,6 +90,8 @@ impl Variables {
                 self.words(name).filter(|word| start_scripts::file_of_options(word).is_some()).collect();
             unread.insert(name.to_owned(), files.join(" "));
         }
+        let options: Vec<_> = self.words(KAFKA_OPTS).filter(|word| !other_images::is_applied(word)).collect();
+        unread.insert(KAFKA_OPTS.to_owned(), options.join(" "));
         start_scripts::check_variables(settings, &unread, Some(place))?;
         // Do not trust private networks if the user has enabled authentication between servers.
         let wants_sasl =
@@ -102,7 +99,8 @@ impl Variables {
         let trusted = if wants_sasl { Trusted::Loopback } else { Trusted::PrivateNetworks };
         let config = zoo_cfg::config(settings, &file, None, trusted, |data_dir| match read_myid(data_dir) {
             Err(ConfigError::ReadMyId { source, .. }) if source.kind() == ErrorKind::NotFound => {
-                Ok(self.get("ZOO_MY_ID").unwrap_or("1").to_owned())
+                let mut names = ["ZOO_MY_ID"].into_iter().chain(SERVER_IDS);
+                Ok(names.find_map(|name| self.get(name)).unwrap_or("1").to_owned())
             }
             read => read,
         })?;
@@ -110,34 +108,45 @@ impl Variables {
         Ok(Config { dirs_of_other_images: OTHER_IMAGES.map(resolve).into(), ..config })
     }
 
-    /// Adds the settings that the image would write into `zoo.cfg`.
+    /// Adds the settings that the image would write into `zoo.cfg`, without its defaults.
     fn add_to(&self, settings: &mut Settings) {
-        for (name, key, default) in KEYS {
-            if let Some(value) = self.get(name).or(default) {
+        for (name, key, _) in KEYS {
+            if let Some(value) = self.get(name) {
                 settings.add_line(name, &format!("{key}={value}"));
             }
         }
         for name in LINES {
             settings.add_lines(name, self.words(name));
         }
+    }
+
+    fn add_port(&self, settings: &mut Settings) {
+        // For a Service named zoo, Kubernetes sets this variable to a URL.
+        if let Some(port) = self.get("ZOO_PORT").filter(|port| !port.contains("://") && !has_port(settings)) {
+            settings.add_line("ZOO_PORT", &format!("clientPort={port}"));
+        }
+    }
+
+    /// Adds the image's values for the keys that nothing has set.
+    fn add_defaults(&self, others: &OtherImages, settings: &mut Settings) {
+        for (name, key, default) in KEYS {
+            if let Some(value) = default.filter(|_| settings.get(key).is_none()) {
+                settings.add_line(name, &format!("{key}={value}"));
+            }
+        }
+        use_mounted_volume(settings);
         let data_dir = Path::new(settings.peek("dataDir").unwrap_or_default());
         if settings.peek("dataLogDir").is_none() && log_is_in(Path::new(LOG_VOLUME), data_dir) {
             settings.add_line("ZOO_DATA_LOG_DIR", &format!("dataLogDir={LOG_VOLUME}"));
         }
-        // The image's default `server.1` line has this port. Lines for ZooKeeper 3.4 have no port for clients.
-        let has_servers = settings.prefixed("server.").next().is_some();
-        let has_port = settings.prefixed("server.").any(|line| line.value.contains(';'))
-            || settings.peek("clientPort").is_some()
-            || has_servers && settings.peek("secureClientPort").is_some();
-        if !has_servers
+        // Confluent's image has no port for plain text beside that for TLS, unless a variable names one.
+        if !has_port(settings) && !others.has_secure_port() {
+            settings.add_line("ZOO_PORT", "clientPort=2181");
+        }
+        if settings.prefixed("server.").next().is_none()
             && settings.peek("standaloneEnabled").is_some_and(|on| on.eq_ignore_ascii_case("false"))
         {
             settings.add_line("ZOO_SERVERS", "server.1=localhost:2888:3888");
-        }
-        if !has_port {
-            // For a Service named zoo, Kubernetes sets this variable to a URL.
-            let port = self.get("ZOO_PORT").filter(|port| !port.contains("://")).unwrap_or("2181");
-            settings.add_line("ZOO_PORT", &format!("clientPort={port}"));
         }
     }
 
@@ -155,15 +164,6 @@ impl Variables {
         Err(ConfigError::Refused { origin, problem: problem.to_owned() })
     }
 
-    /// Refuses the variables of Bitnami's image without which the server would admit callers that this image refuses.
-    fn refuse_lost_security(&self) -> Result<(), ConfigError> {
-        let is_on = |value: &str| matches!(value.to_ascii_lowercase().as_str(), "1" | "yes" | "true");
-        let lost = BITNAMI_SECURITY.into_iter().find(|(name, _)| self.get(name).is_some_and(is_on));
-        let Some((name, advice)) = lost else { return Ok(()) };
-        let problem = format!("zkd does not support this variable of Bitnami's image: remove it, {advice}");
-        Err(ConfigError::Refused { origin: Origin::Variable { name: name.to_owned() }, problem })
-    }
-
     fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
@@ -173,14 +173,32 @@ impl Variables {
     }
 }
 
-/// Whether a log of zkd or of ZooKeeper is already in `volume`. A new log is put into `data_dir`, because many compose
-/// files keep only that volume.
-fn log_is_in(volume: &Path, data_dir: &Path) -> bool {
-    let has = |folder: &Path, beginning: &str| {
-        let mut files = folder.read_dir().into_iter().flatten().flatten();
-        files.any(|file| file.file_name().to_string_lossy().starts_with(beginning))
+/// Whether the settings name a port for clients. The image's default `server.1` line has one, but lines for ZooKeeper
+/// 3.4 have none.
+fn has_port(settings: &Settings) -> bool {
+    let has_servers = settings.prefixed("server.").next().is_some();
+    settings.prefixed("server.").any(|line| line.value.contains(';'))
+        || settings.peek("clientPort").is_some()
+        || has_servers && settings.peek("secureClientPort").is_some()
+}
+
+/// Moves the default `dataDir` to a volume that is mounted for another image, unless it has data already.
+fn use_mounted_volume(settings: &mut Settings) {
+    let Some(data_dir) = settings.get("dataDir").filter(|setting| setting.value == DATA_VOLUME).cloned()
+    else {
+        return;
     };
-    !has(data_dir, "log-") && (has(volume, "log-") || has(volume, "version-2"))
+    let Some(mounted) = image_volumes::mounted_data_dir() else { return };
+    if image_volumes::is_in_use(Path::new(DATA_VOLUME)) {
+        let text = format!(
+            "the data is here, and not in {}. Unless {DATA_VOLUME} is a named volume, docker compose down loses it: \
+             stop the server, and move the files there",
+            mounted.display()
+        );
+        settings.warn(&data_dir, &text);
+    } else {
+        settings.add_line("ZOO_DATA_DIR", &format!("dataDir={}", mounted.display()));
+    }
 }
 
 fn is_known(name: &str) -> bool {
@@ -303,6 +321,100 @@ mod tests {
                 assert!(refusal.starts_with(name) && refusal.contains("remove it"), "{refusal}");
             }
             load(&[SERVERS, &format!("{name}=no")], &[]).unwrap();
+        }
+    }
+
+    #[test]
+    fn ports_timeouts_and_limits_of_other_images_apply() {
+        let confluent = [
+            "ZOOKEEPER_SERVER_ID=1",
+            "ZOOKEEPER_CLIENT_PORT=32181",
+            "ZOOKEEPER_TICK_TIME=500",
+            "ZOOKEEPER_MAX_SESSION_TIMEOUT=7000",
+            "ZOOKEEPER_ADMIN_SERVER_PORT=8",
+            "KAFKA_OPTS=-Xmx1g -Djute.maxbuffer=4096 -Dzookeeper.maxCnxns=5",
+        ];
+        let bitnami = [
+            "ALLOW_ANONYMOUS_LOGIN=yes",
+            "ZOO_SERVER_ID=1",
+            "ZOO_PORT_NUMBER=32181",
+            "ZOO_TICK_TIME=500",
+            "ZOO_MAX_SESSION_TIMEOUT=7000",
+            "ZOO_ADMIN_SERVER_PORT_NUMBER=8",
+            "ZOO_CFG_JUTE_MAXBUFFER=4096",
+            "ZOO_MAX_CNXNS=5",
+        ];
+        for variables in [&confluent[..], &bitnami] {
+            let (config, warnings) = load(variables, &[]).unwrap();
+            let options = &config.client_options;
+            assert_eq!((config.clients.unwrap().port, config.admin_http.unwrap().port), (32181, 8));
+            assert_eq!(
+                (options.tick_ms, options.session_timeout.max_ms, options.max_message_len),
+                (500, 7000, 4096)
+            );
+            assert_eq!((config.max_cnxns.map(u32::from), warnings), (Some(5), Vec::new()));
+        }
+        let metrics = |variables: &[&str]| load(variables, &[]).unwrap().0.metrics_http.map(|http| http.port);
+        let (on, port) = ("ZOO_ENABLE_PROMETHEUS_METRICS=yes", "ZOO_PROMETHEUS_METRICS_PORT_NUMBER=9141");
+        assert_eq!([metrics(&[on]), metrics(&[on, port]), metrics(&[port])], [Some(7000), Some(9141), None]);
+    }
+
+    #[test]
+    fn a_variable_of_another_image_that_has_no_effect_is_named_and_does_not_stop_the_start() {
+        let file = [("zoo.cfg", "dataDir=/d\nclientPort=2181")];
+        for (variable, other, files) in [
+            ("ZOOKEEPER_CLIENT_PORT=7", "ZOO_PORT=2181", &[][..]),
+            ("ZOOKEEPER_CLIENT_PORT=7", SERVERS, &[]),
+            ("ZOOKEEPER_MAX_CLIENT_CNXNS=7", "", &file),
+            ("ZOOKEEPER_TICK_TIME=2s", "", &[]),
+            ("ZOO_PORT_NUMBER=none", "", &[]),
+            ("ZOOKEEPER_SKIP_ACL=yes", "", &[]),
+            ("ZOOKEEPER_DATA_DIR=/elsewhere", "", &[]),
+            ("ZOOKEEPER_SSL_KEYSTORE_PASSWORD=hunter2", "", &[]),
+            ("ZOOKEEPER_LOG4J_ROOT_LOGLEVEL=WARN", "", &[]),
+            ("KAFKA_OPTS=-Dzookeeper.preAllocSize=1", "", &[]),
+        ] {
+            let (config, warnings) = load(&[variable, other], files).unwrap();
+            let name = variable.split('=').next().unwrap();
+            assert!(matches!(&warnings[..], [one] if one.starts_with(name)), "{variable}: {warnings:?}");
+            assert!(!warnings[0].contains("hunter2") && !config.security.skips_acl);
+            assert_eq!((config.clients.unwrap().port, config.data_dir.ends_with("elsewhere")), (2181, false));
+        }
+    }
+
+    #[test]
+    fn the_variables_that_kubernetes_sets_for_services_are_ignored() {
+        let links = [
+            "ZOOKEEPER_CLIENT_PORT=tcp://10.0.0.1:7",
+            "ZOOKEEPER_SECURE_CLIENT_PORT=tcp://10.0.0.1:8",
+            "ZOOKEEPER_CLIENT_PORT_7_TCP_PORT=7",
+            "ZOOKEEPER_SERVICE_HOST=10.0.0.1",
+            "ZOO_SERVICE_PORT_CLIENT=7",
+        ];
+        let (config, warnings) = load(&links, &[]).unwrap();
+        assert_eq!((config.clients.unwrap().port, warnings), (2181, Vec::new()));
+    }
+
+    #[test]
+    fn a_demand_for_tls_or_logins_is_refused_until_its_equivalent_is_set() {
+        const TLS: &str = "secureClientPort=2182 ssl.clientAuth=none ssl.keyStore.location=/k.pem";
+        const JAAS: &str = "java.security.auth.login.config=/jaas";
+        for (variable, equivalent) in [
+            ("ZOOKEEPER_SECURE_CLIENT_PORT=2182", TLS),
+            ("ZOO_TLS_CLIENT_ENABLE=true", TLS),
+            ("ZOOKEEPER_SSL_QUORUM=true", "sslQuorum=true"),
+            ("ZOOKEEPER_AUTH_PROVIDER_1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", JAAS),
+            ("ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl", JAAS),
+            ("ZOOKEEPER_ENFORCE_AUTH_ENABLED=true", "enforce.auth.enabled=true enforce.auth.schemes=digest"),
+            ("ALLOW_ANONYMOUS_LOGIN=no", JAAS),
+            ("KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config=/jaas", JAAS),
+            ("KAFKA_OPTS=-DrequireClientAuthScheme=sasl", JAAS),
+        ] {
+            let refusal = load(&[variable], &[]).unwrap_err();
+            let [name, key] = [variable, equivalent].map(|text| text.split('=').next().unwrap());
+            assert!(refusal.starts_with(name) && refusal.contains(key), "{refusal}");
+            let (config, _) = load(&[variable, &format!("ZOO_CFG_EXTRA={equivalent}")], &[]).unwrap();
+            assert_eq!(config.clients.is_none(), name == "ZOOKEEPER_SECURE_CLIENT_PORT", "{variable}");
         }
     }
 

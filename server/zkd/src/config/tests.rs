@@ -177,13 +177,13 @@ fn keys_listed_as_honoured_are_accepted_without_a_warning() {
         | "quorumListenOnAllIPs"
         | "localSessionsUpgradingEnabled"
         | "DigestAuthenticationProvider.enabled" => "false",
-        "DigestAuthenticationProvider.digestAlg" => "SHA-512",
+        "DigestAuthenticationProvider.digestAlg" => "SHA1",
         "ssl.keyStore.type"
         | "ssl.trustStore.type"
         | "ssl.quorum.keyStore.type"
         | "ssl.quorum.trustStore.type" => "PEM",
         "ssl.clientAuth" => "need",
-        "DigestAuthenticationProvider.superDigest" => "super:abc=",
+        "DigestAuthenticationProvider.superDigest" => "super:smGaoVKd/cQkjm7b88GyorAUz20=",
         "minSessionTimeout" => "7000",
         "maxSessionTimeout" => "8000",
         _ => "2199",
@@ -224,7 +224,7 @@ fn checked(text: &str) -> (bool, String) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("zoo.cfg");
     fs::write(&file, text).expect("a file");
-    let report = check(&file, &[]).expect("a file that can be read");
+    let report = check(&file, &[], &BTreeMap::new()).expect("a file that can be read");
     (report.starts, report.to_string().replace(&format!("{}/", dir.path().display()), ""))
 }
 

@@ -39,6 +39,7 @@ pub fn text(
     families.limits(daemon, status);
     daemon.clients.member.follow().iter().for_each(|follow| families.follow(follow));
     families.sessions_ended(stats);
+    families.refusals(stats);
     families.log_archive(daemon);
     // The operator has its own metrics for backups.
     if !matches!(daemon.config.ensemble, Ensemble::Managed(_)) {

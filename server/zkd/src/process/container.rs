@@ -16,10 +16,16 @@ use procfs::process::{MountInfo, Process};
 pub fn memory_limit_bytes() -> Option<usize> {
     /// The limit is read twice a second, and a host can have thousands of mounts.
     static FOLDERS: LazyLock<Vec<PathBuf>> = LazyLock::new(|| own_folders("memory"));
-    let limits = settings(&FOLDERS, &["memory.max", "memory.limit_in_bytes"]);
+    lowest_memory_limit(&FOLDERS)
+}
+
+/// Above `memory.high`, which is systemd's `MemoryHigh`, the kernel throttles the process until it is of no use.
+fn lowest_memory_limit(folders: &[PathBuf]) -> Option<usize> {
+    let limits =
+        ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|file| settings(folders, &[file]));
     // Version 2 reports a missing limit as `max`.
     let bytes = |text: &str| if text == "max" { Some(usize::MAX) } else { text.parse().ok() };
-    limits.iter().filter_map(|text| bytes(text.trim())).min()
+    limits.iter().flatten().filter_map(|text| bytes(text.trim())).min()
 }
 
 pub fn cpu_limit_cores() -> Option<f64> {
@@ -75,6 +81,18 @@ mod tests {
     use procfs::{FromBufRead as _, ProcessCGroups};
 
     use super::*;
+
+    #[test]
+    fn the_lowest_of_the_hard_and_the_throttling_limits_applies() {
+        let folder = tempfile::tempdir().unwrap();
+        for (max, high, expected) in
+            [("max", "max", usize::MAX), ("max", "7", 7), ("9", "7", 7), ("5", "7", 5)]
+        {
+            fs::write(folder.path().join("memory.max"), format!("{max}\n")).unwrap();
+            fs::write(folder.path().join("memory.high"), format!("{high}\n")).unwrap();
+            assert_eq!(lowest_memory_limit(&[folder.path().to_owned()]), Some(expected));
+        }
+    }
 
     #[test]
     fn a_cpu_limit_is_read_in_both_versions() {

@@ -61,6 +61,15 @@ pub(crate) fn set_filter(directives: Option<&str>) {
     }
 }
 
+/// Drops the lines of openraft. Call it before Raft is shut down: it logs an error for each message that arrives later.
+pub(crate) fn mute_raft() {
+    let off = "openraft=off".parse().expect("a directive");
+    // This fails only if no log is set up.
+    let _ = FILTER
+        .get()
+        .map(|handle| handle.modify(|filter| *filter = std::mem::take(filter).add_directive(off)));
+}
+
 fn filter(directives: Option<&str>) -> EnvFilter {
     let filter = directives.map(EnvFilter::new).or_else(|| EnvFilter::try_from_default_env().ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));

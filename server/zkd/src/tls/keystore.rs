@@ -44,7 +44,7 @@ pub enum StoreError {
     #[error("it cannot be read as PKCS12")]
     Pkcs12(#[source] Pkcs12Error),
     #[error(
-        "it is a PKCS12 file, which cannot be read without its password: write ssl.keyStore.password, or ssl.trustStore.password"
+        "it cannot be read without its password: write ssl.keyStore.password, or ssl.trustStore.password"
     )]
     NoPassword,
     #[error("it cannot be read as JKS")]
@@ -136,12 +136,16 @@ fn java_store(kind: StoreKind, bytes: &[u8], password: Option<&Secret>) -> Resul
             error => StoreError::Pkcs12(error),
         });
     }
-    jks::read(bytes, password).map_err(StoreError::Jks)
+    jks::read(bytes, password).map_err(|error| match error {
+        JksError::Password if password.is_none() => StoreError::NoPassword,
+        error => StoreError::Jks(error),
+    })
 }
 
 fn pem_key(bytes: &[u8], password: Option<&Secret>) -> Result<PrivateKeyDer<'static>, StoreError> {
     pem::private_key(bytes).or_else(|error| {
-        let (info, password) = pem::encrypted_key(bytes).zip(password).ok_or(error)?;
+        let info = pem::encrypted_key(bytes).ok_or(error)?;
+        let password = password.ok_or(StoreError::NoPassword)?;
         match pkcs12::decrypt_key(&info, password.reveal()) {
             Ok(key) => Ok(PrivateKeyDer::Pkcs8(key.into())),
             Err(Pkcs12Error::Password) => Err(StoreError::KeyPassword),
@@ -212,7 +216,7 @@ mod tests {
         assert_eq!(message(StoreKind::Jks, b""), "it cannot be read as JKS");
         assert_eq!(message(StoreKind::Pem, b""), "there is no certificate in it");
         let encrypted: &[u8] = include_bytes!("testdata/encrypted.pem");
-        assert!(message(StoreKind::Pem, encrypted).contains("openssl pkey"));
+        assert!(message(StoreKind::Pem, encrypted).contains("write ssl.keyStore.password"));
         assert!(message(StoreKind::Jks, encrypted).contains("it is a PEM file"));
         assert!(message(StoreKind::Pem, protected).contains("it is a binary file"));
     }

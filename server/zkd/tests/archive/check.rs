@@ -11,6 +11,10 @@ const JAAS: &str = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenti
 
 /// Checks `lines`, in which FILE is a file with this content. Returns whether a server can start, and the report.
 fn check(lines: &str, content: Option<&str>) -> (bool, String) {
+    check_with(lines, content, &[])
+}
+
+fn check_with(lines: &str, content: Option<&str>, variables: &[(&str, &str)]) -> (bool, String) {
     let dir = TempDir::new().unwrap();
     let [config, file, data] = ["zoo.cfg", "file", "data"].map(|name| dir.path().join(name));
     content.iter().for_each(|content| fs::write(&file, content).unwrap());
@@ -19,12 +23,12 @@ fn check(lines: &str, content: Option<&str>) -> (bool, String) {
         format!("dataDir={}\nclientPort=2181\n{}\n", text(&data), lines.replace("FILE", text(&file))),
     )
     .unwrap();
-    let output = command(&["check", text(&config)]).output().unwrap();
+    let output = command(&["check", text(&config)]).envs(variables.iter().copied()).output().unwrap();
     (output.status.success(), String::from_utf8(output.stdout).unwrap())
 }
 
 #[test]
-fn a_missing_or_damaged_file_is_refused_unless_it_may_be_on_another_machine() {
+fn a_damaged_file_is_refused_and_a_missing_one_causes_a_warning() {
     for lines in [
         JAAS,
         "zke.usersFile=FILE",
@@ -33,12 +37,10 @@ fn a_missing_or_damaged_file_is_refused_unless_it_may_be_on_another_machine() {
         "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nsslQuorum=true\nssl.quorum.keyStore.type=PEM\n\
          ssl.quorum.keyStore.location=FILE\nssl.quorum.trustStore.type=PEM\nssl.quorum.trustStore.location=FILE",
     ] {
-        for content in [None, Some("damaged")] {
-            let (starts, report) = check(lines, content);
-            assert!(!starts && report.contains("\nREFUSED: "), "{report}");
-        }
-        let (starts, report) = check(&lines.replace("FILE", "FILE/elsewhere"), None);
-        assert!(starts && report.contains("on the server's machine"), "{report}");
+        let (starts, report) = check(lines, Some("damaged"));
+        assert!(!starts && report.contains("\nREFUSED: "), "{report}");
+        let (starts, report) = check(lines, None);
+        assert!(starts && report.contains("Copy the file before the start"), "{report}");
     }
     let (_, report) = check("zke.follow=127.0.0.1:1\nzke.follow.user=a\nzke.follow.passwordPath=FILE", None);
     assert!(report.contains("WARNING: the server cannot follow"), "{report}");
@@ -98,4 +100,35 @@ fn directories_that_would_end_a_start_cause_a_warning() {
 fn a_setting_without_a_value_has_no_effect() {
     let (starts, report) = check("zke.maxApplyLevel=", None);
     assert!(starts && report.contains("zke.maxApplyLevel=: NO EFFECT: it has no value"), "{report}");
+}
+
+#[test]
+fn the_variables_of_a_start_apply_and_a_missing_password_causes_a_warning() {
+    for store in ["keytool.p12", "keytool.jks", "encrypted.pem"] {
+        let store = format!("{}/src/tls/testdata/{store}", env!("CARGO_MANIFEST_DIR"));
+        let lines = format!("secureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location={store}");
+        let (starts, report) = check(&lines, None);
+        assert!(starts && report.contains("ZKD_SSL_KEYSTORE_PASSWORD"), "{report}");
+        let (starts, report) = check_with(&lines, None, &[("ZKD_SSL_KEYSTORE_PASSWORD", "wrong")]);
+        assert!(!starts && report.contains("\nREFUSED: "), "{report}");
+    }
+    let (starts, report) = check_with("tickTime=x", None, &[("ZKD_TICK_TIME", "500"), ("ZKD_TICKTYME", "1")]);
+    assert!(starts && report.contains("NO EFFECT: ZKD_TICK_TIME in the environment replaces it"), "{report}");
+    assert!(report.contains("WARNING: ZKD_TICKTYME"), "{report}");
+}
+
+#[test]
+fn a_super_digest_that_is_a_password_and_a_limit_that_cannot_be_lifted_are_reported() {
+    for (lines, content, part) in [
+        (
+            "DigestAuthenticationProvider.superDigest=super:hunter2",
+            None,
+            "nobody can log in as the super user",
+        ),
+        ("zke.superDigestFile=FILE", Some("super:hunter2"), "nobody can log in as the super user"),
+        ("closeSessionTxn.enabled=false", None, "20,000 ephemeral nodes"),
+    ] {
+        let (starts, report) = check(lines, content);
+        assert!(starts && report.contains(part) && !report.contains("hunter2"), "{report}");
+    }
 }

@@ -68,3 +68,21 @@ fn flawed_files_are_reported_hide_no_backup_and_are_never_pruned() {
     run("prune --dir DIR --keep-last 1").succeeded_without_artifact();
     assert!(file("own-1a.zks").exists());
 }
+
+#[test]
+fn a_comment_or_a_remote_path_does_not_become_a_local_folder() {
+    let dir = TempDir::new().unwrap();
+    let noted = format!("{}/backups # note", text(dir.path()));
+    for (to, advice) in [
+        (&*noted, "a comment"),
+        ("s3://bucket/a #b", "a comment"),
+        ("user@nas:/dir", "mount"),
+        ("nas:/dir", "mount"),
+    ] {
+        zkd(&["backup", "--socket", "none", "--name", "a", "--to", to]).failed("InvalidRequest", advice);
+        zkd(&["archive-log", "--socket", "none", "--to", to]).failed("InvalidRequest", advice);
+    }
+    for to in ["./nas:/dir", "/mnt/user@nas:/dir", "at-12:30/dir", "/backups/run#2"] {
+        to.parse::<zke_backups::Location>().unwrap().expect_destination().unwrap();
+    }
+}

@@ -1,4 +1,4 @@
-//! Limits on connections: which ones are refused.
+//! Limits on connections and requests: which ones are refused, and how that is counted.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use bytes::BytesMut;
 use zke_front::admission::limits::Resource;
 use zke_kit::wait::wait_for;
 use zke_test_client::raw::{self, Raw};
+use zke_wire::{Acl, ErrorCode, Id, Request, perms};
 
 use crate::client::server::Server;
 
@@ -70,7 +71,7 @@ fn a_long_request_that_gets_no_memory_is_counted_as_rejected() {
     client.write(&1_000_000_i32.to_be_bytes());
     client.write(&[0; 20_000]);
     assert!(client.hung_up());
-    assert_eq!(server.metric("large_requests_rejected"), 1.0);
+    assert_eq!((server.metric("large_requests_rejected"), server.refusals("PartialRequests")), (1.0, 1.0));
 }
 
 /// Connects with retries, because the slot of a closed connection is released with a short delay.
@@ -90,12 +91,63 @@ fn the_memory_for_watches_can_be_configured() {
     let accepted = |kib| {
         let server = Server::start_with(&[("watchMemoryLimitInKb", kib)]);
         let (mut client, _) = Raw::connect(server.address);
-        let watch = |number| zke_wire::Request::AddWatch {
-            path: format!("/{number}{}", "x".repeat(1_000_000)),
-            mode: 0,
-        };
-        (0..5).take_while(|number| client.call(watch(*number)).is_ok()).count()
+        let watch =
+            |number| Request::AddWatch { path: format!("/{number}{}", "x".repeat(1_000_000)), mode: 0 };
+        ((0..5).take_while(|number| client.call(watch(*number)).is_ok()).count(), server.refusals("Watches"))
     };
     // One connection may use a quarter.
-    assert_eq!((accepted("8192"), accepted("0")), (3, 5));
+    assert_eq!((accepted("8192"), accepted("0")), ((3, 1.0), (5, 0.0)));
+}
+
+#[test]
+fn each_limit_that_zookeeper_lacks_counts_its_own_refusals() {
+    let server = crate::client::keeper::start(&[]);
+    let (mut client, _) = Raw::connect(server.address);
+    let long = |name: &str, flags| raw::create(&format!("/{name}{}", "x".repeat(1_500_000)), "", flags);
+    client.call(long("first", 1)).unwrap();
+    client.call(raw::create("/deep", "", 0)).unwrap();
+    (0..12).for_each(|number| drop(client.call(long(&format!("deep/{number}"), 0)).unwrap()));
+    let entry = |host| Acl { perms: perms::ALL, id: Id::new("digest", format!("{host}:x")) };
+    let acl = (0..1_001).map(entry).collect();
+    let leaving = Some("1,".repeat(600));
+    for (limit, request, code) in [
+        ("Ephemerals", long("second", 1), ErrorCode::QuotaExceeded),
+        ("ListReply", raw::children("/deep"), ErrorCode::MarshallingError),
+        ("ListReply", Request::MultiRead { ops: vec![raw::children("/deep")] }, ErrorCode::MarshallingError),
+        (
+            "RecursiveDelete",
+            Request::RemoveRecursive { path: "/deep".to_owned(), limit: 99 },
+            ErrorCode::NotEmpty,
+        ),
+        ("AclSize", Request::SetAcl { path: "/deep".to_owned(), acl, version: -1 }, ErrorCode::InvalidAcl),
+        (
+            "Servers",
+            Request::Reconfig { joining: None, leaving, new_members: None, config_id: -1 },
+            ErrorCode::BadArguments,
+        ),
+    ] {
+        let before = server.refusals(limit);
+        assert_eq!(
+            (client.call(request).err(), server.refusals(limit)),
+            (Some(code), before + 1.0),
+            "{limit}"
+        );
+    }
+    // These errors are ZooKeeper's and Keeper's too.
+    client.call(Request::RemoveRecursive { path: "/deep".to_owned(), limit: 2 }).unwrap_err();
+    client.call(Request::SetAcl { path: "/deep".to_owned(), acl: Vec::new(), version: -1 }).unwrap_err();
+    assert_eq!(
+        ["RecursiveDelete", "AclSize", "TreeSize"].map(|limit| server.refusals(limit)),
+        [1.0, 1.0, 0.0]
+    );
+
+    client.write(&(17_i32 << 20).to_be_bytes());
+    assert!(client.hung_up());
+    let (mut client, _) = Raw::connect(server.address);
+    client.send(-4, &raw::auth("digest", &format!("{}:x", "u".repeat(40_000))));
+    client.xids_to_the_end();
+    wait_for("the counts", Duration::from_secs(30), || {
+        Ok((["RequestSize", "Identities"].map(|limit| server.refusals(limit)) == [1.0; 2]).then_some(()))
+    })
+    .unwrap();
 }

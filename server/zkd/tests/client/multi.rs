@@ -205,13 +205,18 @@ fn a_multi_read_sees_earlier_writes_of_its_session_and_checks_acls() {
 }
 
 #[test]
-fn a_multi_read_with_an_oversized_response_is_refused() {
+fn a_multi_read_with_an_oversized_response_ends_the_connection_after_the_earlier_replies() {
     let server = Server::start();
-    let (mut client, _) = Raw::connect(server.address);
+    let (mut client, granted) = Raw::connect(server.address);
     client.call(raw::create("/large", &"x".repeat(1_000_000), 0)).unwrap();
     let ops = |count| Request::MultiRead { ops: vec![raw::get("/large"); count] };
     assert_eq!(results(client.call(ops(10))).len(), 10);
-    assert_eq!(client.call(ops(10_000)), Err(ErrorCode::MarshallingError));
+    client.send_all(&[(1, raw::exists("/large")), (2, ops(17)), (3, raw::exists("/large"))]);
+    assert_eq!(client.xids_to_the_end(), [1]);
+    assert_eq!(server.refusals("BatchReply"), 1.0);
+    let mut client = Raw::dial(server.address);
+    assert_eq!(client.ask_session(&raw::same_session(&granted)).session_id, granted.session_id);
+    assert_eq!(results(client.call(ops(1))).len(), 1);
     assert_eq!(
         client.call(Request::MultiRead { ops: vec![raw::exists("/")] }),
         Err(ErrorCode::MarshallingError)
@@ -230,5 +235,30 @@ fn a_multi_read_lists_ten_megabytes_of_names() {
     }
     let ops = |count| Request::MultiRead { ops: vec![raw::children("/topics"); count] };
     assert_eq!(results(client.call(ops(25))).len(), 25);
-    assert_eq!(client.call(ops(42)).err(), Some(ErrorCode::MarshallingError));
+    client.send(1, &ops(42));
+    assert!(client.hung_up());
+}
+
+#[test]
+fn short_names_count_only_with_their_length_and_one_wide_list_has_no_limit() {
+    let server = Server::start();
+    let (mut client, _) = Raw::connect(server.address);
+    let fill = |client: &mut Raw, parent: &str, count: usize, width: usize| {
+        client.call(raw::create(parent, "", 0)).unwrap();
+        let child = |number| raw::create(&format!("{parent}/{number:0width$}"), "", 0);
+        for first in (0..count).step_by(500) {
+            client.call(multi((first..first + 500).map(child).collect())).unwrap();
+        }
+    };
+    let lengths = |client: &mut Raw, ops| -> Vec<usize> {
+        let length =
+            |result| if let MultiResult::Children { children } = result { children.len() } else { 0 };
+        results(client.call(Request::MultiRead { ops })).into_iter().map(length).collect()
+    };
+    fill(&mut client, "/short", 1_000, 3);
+    assert_eq!(lengths(&mut client, vec![raw::children("/short"); 1_000]), [1_000; 1_000]);
+    let mixed = vec![raw::children("/none"), raw::get("/short"), raw::children("/short")];
+    assert_eq!(lengths(&mut client, mixed), [0, 0, 1_000]);
+    fill(&mut client, "/wide", 10_000, 1_700);
+    assert_eq!(lengths(&mut client, vec![raw::children("/wide")]), [10_000]);
 }

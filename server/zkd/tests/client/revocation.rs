@@ -74,7 +74,7 @@ fn a_removed_user_is_disconnected_and_a_user_with_a_new_password_is_not() {
     let mut open =
         [lists.digest("guest:any"), lists.digest("super:secret"), lists.sasl("solr"), lists.digest("bob:p")];
     let mut closed = [lists.digest("ann:p"), lists.sasl("ann"), lists.sasl("kafka"), lists.digest("root:p")];
-    lists.write("digest", "super:b3RoZXI=");
+    lists.write("digest", "super:smGaoVKd/cQkjm7b88GyorAUz20=");
     lists.write("jaas", &jaas("user_solr=new"));
     // The super user becomes an ordinary user.
     lists.write("users", r#"{"requested": {"bob": "new", "root": "p"}}"#);
@@ -98,7 +98,7 @@ fn a_missing_empty_or_invalid_file_disconnects_nobody() {
                 None => fs::remove_file(lists.dir.path().join(name)).unwrap(),
             }
         }
-        lists.write("digest", "successor:b3RoZXI=");
+        lists.write("digest", "successor:smGaoVKd/cQkjm7b88GyorAUz20=");
         expect(&mut open, &mut closed);
     }
 }

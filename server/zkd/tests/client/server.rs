@@ -102,6 +102,11 @@ impl Server {
         value.unwrap_or_else(|| panic!("{name} is missing in\n{text}")).parse().unwrap()
     }
 
+    /// Returns the number of refusals because of a limit.
+    pub fn refusals(&self, limit: &str) -> f64 {
+        self.metric(&format!("zkd_limit_refusals{{limit=\"{limit}\"}}"))
+    }
+
     /// Stops the server as SIGTERM does: returns when every connection is drained.
     pub fn stop(&mut self) {
         self.clients.stop.cancel();

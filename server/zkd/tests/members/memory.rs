@@ -54,6 +54,21 @@ fn a_full_memory_refuses_growth_until_a_new_session_deletes_nodes() {
 
         let (mut cleaner, _) = Raw::connect(server.address);
         assert_eq!(cleaner.call(raw::set("/", "longer")), Err(ErrorCode::QuotaExceeded));
+        server.wait_logged("a client has reached a limit: the tree is too large", 1).unwrap();
+        // A client that leaks ephemeral nodes leaves room for the cleaner's lock, with Curator's parent.
+        let leaked = (0..2_000).take_while(|_| client.call(raw::create("/leak-", "", 3)).is_ok()).count();
+        assert!((16..1_000).contains(&leaked), "{leaked}");
+        let (path, acl) = ("/locks".to_owned(), vec![Acl::open()]);
+        cleaner.call(Request::CreateContainer { path, data: None, acl, flags: 4 }).unwrap();
+        assert_eq!(cleaner.call(raw::create("/locks", "", 0)), Err(ErrorCode::NodeExists));
+        // Each release returns the room.
+        for _ in 0..1_000 {
+            cleaner.call(raw::create("/locks/lock", "10.0.0.1", 1)).unwrap();
+            cleaner.call(raw::delete("/locks/lock")).unwrap();
+        }
+        for refused in [raw::create("/locks/large", &"x".repeat(4_000), 1), raw::create("/small", "", 0)] {
+            assert_eq!(cleaner.call(refused), Err(ErrorCode::QuotaExceeded));
+        }
         cleaner.call(raw::children("/")).unwrap();
         for number in 0..nodes / 10 {
             cleaner.call(raw::delete(&format!("/{number}"))).unwrap();

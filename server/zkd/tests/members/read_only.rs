@@ -125,6 +125,27 @@ fn a_member_without_a_quorum_serves_reads_to_read_only_clients() {
 }
 
 #[test]
+fn a_member_that_restarts_without_a_quorum_serves_what_it_served_before() {
+    let mut members = Members::start_configured("readonlymode.enabled=true\n");
+    let leader = members.leader().unwrap();
+    let (mut client, _) = Raw::connect(members.client(leader));
+    client.call(raw::create("/kept", "committed", 0)).unwrap();
+    for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+        members[follower].kill().unwrap();
+    }
+    client.send(1, &raw::set("/kept", "only in one log"));
+    assert!(client.hung_up());
+    for _ in 0..2 {
+        members[leader].shut_down().unwrap();
+        members[leader].launch().unwrap();
+        wait_for(&members, leader, "ro");
+        let mut reader = Raw::dial(members.client(leader));
+        reader.ask_session(&asking_for_reads());
+        assert_eq!(raw::data_of(reader.call(raw::get("/kept"))).0, "committed");
+    }
+}
+
+#[test]
 fn without_read_only_mode_a_member_without_a_quorum_refuses_read_only_clients() {
     let mut members = Members::start();
     members[1].kill().unwrap();

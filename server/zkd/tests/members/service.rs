@@ -99,3 +99,22 @@ fn only_a_stored_backup_sets_the_metric_and_a_restart_keeps_it() {
     server.start().unwrap();
     assert!(during.contains(&metric("zkd_last_backup_timestamp_seconds")));
 }
+
+#[test]
+fn an_orderly_stop_logs_no_error() {
+    let mut members = Members::configure(3, "");
+    members[0].launch().unwrap();
+    members[0].wait_logged("waiting to become a member", 1).unwrap();
+    members[0].shut_down().unwrap();
+    members.start_all().unwrap();
+    for member in [0, 1, 2, 0, 1, 2] {
+        let (mut client, _) = Raw::connect(members.client((member + 1) % 3));
+        client.send_all(&Vec::from_iter((1..900).map(|xid| (xid, raw::create("/n-", "", 2)))));
+        members[member].shut_down().unwrap();
+        members.start_all().unwrap();
+    }
+    for member in 0..3 {
+        members[member].shut_down().unwrap();
+        assert!(!members[member].log().contains("ERROR"), "{}", members[member].log());
+    }
+}

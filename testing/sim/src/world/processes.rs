@@ -207,7 +207,11 @@ impl World {
             name: address(member).name,
             joins_by_itself: true,
             fresh_member_id,
-            options: Options { newest_apply_level, ..options.clone() },
+            options: Options {
+                newest_apply_level,
+                replays_at_start: of_clients.read_only_mode,
+                ..options.clone()
+            },
             drivers: Drivers::Inline(flushes.pace()),
             transport: Arc::new(SimTransport::new(self.inner.network.clone(), member)),
             clock: Arc::new(RuntimeClock::<SimRuntime>::starting_now(wall_ahead_ms)),

@@ -35,6 +35,14 @@ fn no_seed_breaks_read_only_mode() {
 }
 
 #[test]
+fn no_seed_loses_or_invents_data_in_a_restart_without_a_quorum() {
+    for seed in seeds(6) {
+        println!("seed {seed}");
+        world::run(seed, restart_without_a_quorum);
+    }
+}
+
+#[test]
 fn no_seed_bypasses_a_digest_acl() {
     for seed in seeds(4) {
         println!("seed {seed}");
@@ -88,6 +96,34 @@ async fn read_without_a_quorum(world: World) {
     let replies = last.call(&[get(NODE), set(NODE, "last")]).await;
     assert_eq!(errors(&replies), [None, None]);
     assert_eq!(data_and_version(&replies[0]), ("new".to_owned(), 1));
+}
+
+/// Restarts a member that was cut off with a write in flight. For every third seed, it is the leader, which has that
+/// write in its log.
+async fn restart_without_a_quorum(world: World) {
+    world.configure_front(|options| options.read_only_mode = true);
+    world.note_histories();
+    let member = (world.start_with_session(MEMBERS).await + world.seed() as usize) % MEMBERS;
+    let mut writer = connect(&world, member, new_session(TIMEOUT_MS)).await;
+    let seen = write(&mut writer, create(NODE, "old", 0)).await;
+    world.cut_off(member);
+    let (session, op) =
+        (writer.granted.session_id, zke_tree::WriteOp::Delete { path: NODE.to_owned(), version: -1 });
+    world.propose(member, zke_tree::Command::Client { session, attach_epoch: 0, identities: Vec::new(), op });
+    world.sleep(AFTER_LEASE).await;
+
+    for _ in 0..2 {
+        world.end(member, End::Stop).await;
+        world.boot(member).await;
+        let clients = world.process(member).expect("it runs").clients;
+        world.wait_until("the member is read-only", DEADLINE, || clients.hub.is_read_only()).await;
+        let asked = ConnectRequest { read_only: Some(true), last_zxid_seen: seen, ..new_session(TIMEOUT_MS) };
+        let replies = connect(&world, member, asked).await.call(&[get(NODE)]).await;
+        assert_eq!(data_and_version(&replies[0]), ("old".to_owned(), 0));
+    }
+    world.heal();
+    settle(&world).await;
+    world.wait_equal(DEADLINE).await;
 }
 
 /// Moves one session from member to member. The replicated session stores the identities of its last writer, and the

@@ -78,7 +78,7 @@ impl VolumeWatch {
     pub(crate) async fn run<R: AsyncRuntime>(&self, core: &Core<R>) {
         let mut failed = false;
         while !core.is_stopping() {
-            let written = self.flushes.begun();
+            let written = self.progress(core);
             let (measure, memory, replica) =
                 (self.measure.clone(), self.memory.clone(), core.replica.clone());
             let check = move || {
@@ -110,16 +110,21 @@ impl VolumeWatch {
         }
     }
 
-    /// Waits until the volumes have to be checked again. `written` is the number of operations that the log had
-    /// received at the last check. If it receives more, the next check comes soon, so that even a fast disk cannot
+    /// The number of operations that the log has received, and the applied index. After a start, only the second rises.
+    fn progress<R: AsyncRuntime>(&self, core: &Core<R>) -> (u64, u64) {
+        (self.flushes.begun(), core.replica.applied_index())
+    }
+
+    /// Waits until the volumes have to be checked again. `written` is the [progress](Self::progress) at the last
+    /// check. If there is more, the next check comes soon, so that even a fast disk cannot
     /// write more than the reserve between two checks.
     ///
     /// The length of the log is also checked after the first interval without writes, which is the best moment for a
     /// snapshot.
-    async fn wait_written<R: AsyncRuntime>(&self, core: &Core<R>, written: u64) {
+    async fn wait_written<R: AsyncRuntime>(&self, core: &Core<R>, written: (u64, u64)) {
         for check in 1..=CHECKS_WHILE_IDLE {
             core.checks.next(CHECK_INTERVAL_MS).await;
-            let writes = self.flushes.begun() != written || self.log_room.is_wanted();
+            let writes = self.progress(core) != written || self.log_room.is_wanted();
             let is_due = writes || self.space.is_low() || core.is_stopping() || check == CHECKS_WHILE_IDLE;
             if is_due || check == 1 {
                 self.log_room.review();

@@ -4,7 +4,7 @@ use zke_wire::{Acl, CreateMode, ErrorCode, path, perms};
 
 use super::{Client, Kind, Transaction, is_permanent};
 use crate::entries::command::WriteOp;
-use crate::state::event::Reply;
+use crate::state::event::{ApplyLimit, Reply};
 use crate::tree::Place;
 
 /// Maximum number of nodes that one request deletes recursively. All other writes wait meanwhile, as they do for the end
@@ -69,7 +69,13 @@ impl Transaction<'_> {
         }
         let Some((parent, top)) = self.tree.find_with_parent(path) else { return Ok(Reply::Done) };
         client.requester.check(self.tree.acl(parent), perms::DELETE)?;
-        let nodes = self.removable(top, path, limit).ok_or(ErrorCode::NotEmpty)?;
+        if self.tree.subtree(top.slot).0 > limit {
+            return Err(ErrorCode::NotEmpty);
+        }
+        let Some(nodes) = self.removable(top, path) else {
+            *self.refused_by = Some(ApplyLimit::RemovedNodes);
+            return Err(ErrorCode::NotEmpty);
+        };
         for (_, place) in &nodes {
             client.requester.check(self.tree.acl(*place), perms::DELETE)?;
         }
@@ -80,8 +86,8 @@ impl Transaction<'_> {
     }
 
     /// Returns the nodes of a subtree, children first, in the same order on all members. `None` if there are too many.
-    fn removable(&mut self, top: Place, path: &str, limit: u32) -> Option<Vec<(String, Place)>> {
-        if self.tree.subtree(top.slot).0 > limit.min(REMOVED_NODES_MAX as u32) {
+    fn removable(&mut self, top: Place, path: &str) -> Option<Vec<(String, Place)>> {
+        if self.tree.subtree(top.slot).0 > REMOVED_NODES_MAX as u32 {
             return None;
         }
         let mut counted = |place: Place| {

@@ -3,17 +3,15 @@
 //! All findings are warnings, because a configuration is often checked before its directories are prepared.
 
 use std::io;
-use std::path::Path;
 
-use anyhow::{Context as _, Error, Result};
-use rustix::fs::{Access, access};
-use rustix::io::Errno;
+use anyhow::Error;
 use zke_storage::disk::links;
 
 use super::{as_server, is_own};
 use crate::commands::target::is_same;
 use crate::config::{Config, Ensemble, Report, read_myid};
 use crate::existing_data::old_data;
+use crate::files::writable::expect_writable;
 
 pub(super) fn check(config: &Config, report: &mut Report) {
     if !config.data_dir.exists() {
@@ -57,14 +55,4 @@ fn refusals(config: &Config) -> Vec<Error> {
         errors.extend(old_data::refuse_second_log(data).err().map(Error::from));
     }
     errors
-}
-
-/// Checks that this thread's user can use `dir`, or create it.
-fn expect_writable(dir: &Path) -> Result<()> {
-    let rights = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-    let path = Path::new(".").join(dir);
-    let nearest = path.ancestors().map(|path| access(path, rights)).find(|found| *found != Err(Errno::NOENT));
-    nearest.unwrap_or(Ok(())).map_err(io::Error::from).with_context(|| {
-        format!("cannot write to {}: make it a directory that the server's user owns", dir.display())
-    })
 }

@@ -28,7 +28,7 @@ fn line_ends_and_byte_order_marks_do_not_change_a_configuration() {
     }
     for name in ["myid", "java.env", "servers"] {
         fs::write(dir.path().join(name), b"\xff\xfe2\0").expect("a file");
-        let report = check(&file, &[]).expect("a file that can be read").to_string();
+        let report = check(&file, &[], &BTreeMap::new()).expect("a file that can be read").to_string();
         assert!(
             report.contains(&format!("cannot read {at}/{name}")) && report.contains("UTF-16"),
             "{report}"

@@ -6,7 +6,7 @@ use super::*;
 fn a_check_explains_each_line() {
     let (starts, report) = checked(
         "dataDir=/data\nclientPort=2181\n# a comment\nforceSync=no\nautopurge.purgeInterval=1\ntickTyme=\\u001b[2J\n\
-         DigestAuthenticationProvider.superDigest=super:c2VjcmV0\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n",
+         DigestAuthenticationProvider.superDigest=super:smGaoVKd/cQkjm7b88GyorAUz20=\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n",
     );
     let expected = "zoo.cfg:1: dataDir=/data: as in ZooKeeper
 zoo.cfg:2: clientPort=2181: as in ZooKeeper
@@ -38,7 +38,7 @@ fn a_check_and_a_start_both_refuse_an_option_that_only_a_script_sets() {
         Arguments { config: Some(file.clone()), data_dir: None, properties: vec![], pod_name: None };
     for (line, starts) in [("", false), ("jute.maxbuffer=4096", true)] {
         fs::write(&file, format!("dataDir=/data\nclientPort=2181\n{line}")).expect("a file");
-        let report = check(&file, &[]).expect("a file that can be read");
+        let report = check(&file, &[], &BTreeMap::new()).expect("a file that can be read");
         assert_eq!((report.starts, crate::config::load(&arguments).is_ok()), (starts, starts), "{report}");
         assert_eq!(report.to_string().contains("java.env sets jute.maxbuffer"), !starts, "{report}");
     }
@@ -118,7 +118,7 @@ fn a_file_may_be_saved_in_any_encoding() {
     ] {
         let text = [before, b"dataDir=/data\n", comment, b"\nclientPort=2181\n"].concat();
         fs::write(&file, text).expect("a file");
-        let report = check(&file, &[]).expect("a file that can be read");
+        let report = check(&file, &[], &BTreeMap::new()).expect("a file that can be read");
         assert!(report.starts && !report.to_string().contains("UNKNOWN"), "{encoding}: {report}");
     }
 }

@@ -67,7 +67,8 @@ fn options_for_other_java_programs_never_prevent_a_start() {
 fn a_property_that_zookeeper_ignores_does_not_bypass_access_control() {
     for (prefix, applies) in [("zookeeper.", true), ("", false)] {
         let acl = format!("{prefix}skipACL=yes");
-        let digest = format!("{prefix}DigestAuthenticationProvider.superDigest=super:hunter2");
+        let digest =
+            format!("{prefix}DigestAuthenticationProvider.superDigest=super:smGaoVKd/cQkjm7b88GyorAUz20=");
         let of_command =
             super::load("dataDir=DATA\nclientPort=2181", &[acl.as_str(), digest.as_str()], None, None);
         let of_image = load(Start::Image, "JVMFLAGS", &format!("-D{acl} -D{digest}"));

@@ -1,14 +1,28 @@
-//! Gauges for amounts that have a limit, each beside its limit, so that an alert can fire before it is reached.
+//! Gauges for amounts that have a limit, each beside its limit, so that an alert can fire before it is reached, and
+//! the counters of refusals.
 
 use std::path::Path;
 
+use prometheus::proto::MetricType;
 use zke_consensus::{Medium, MemberStatus};
 use zke_front::admission::limits::Resource;
+use zke_front::telemetry::limit_log::Limit;
+use zke_front::telemetry::stats::Stats;
 
-use super::Families;
+use super::{Families, counter, labelled};
 use crate::daemon::Daemon;
 
 impl Families {
+    pub(super) fn refusals(&mut self, stats: &Stats) {
+        let limits = Limit::ALL.map(|limit| {
+            let mut metric = labelled("limit", &limit.name());
+            metric.set_counter(counter(stats.limits.refusals(limit)));
+            metric
+        });
+        let help = "Requests and connections refused by a limit that ZooKeeper does not have";
+        self.push("zkd_limit_refusals", help, MetricType::COUNTER, limits.into());
+    }
+
     pub(super) fn limits(&mut self, daemon: &Daemon, status: &MemberStatus) {
         let slots = daemon.slots.usage();
         let volumes = [&daemon.config.data_dir, &daemon.config.log_dir].map(|folder| volume(folder));

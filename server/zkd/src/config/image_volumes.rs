@@ -1,0 +1,62 @@
+//! Finds the data of a server that runs from the image, among the volumes that a compose file may have mounted.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+/// The image's own `dataDir`. Without a mount, it is an anonymous volume, which `docker compose down` abandons.
+pub(super) const DATA_VOLUME: &str = "/data";
+/// The volume in which the official image keeps its log.
+pub(super) const LOG_VOLUME: &str = "/datalog";
+/// The `dataDir` and `dataLogDir` of Bitnami's and Confluent's images. The relative ones are their places if the old
+/// volume is now mounted as the data directory.
+pub(super) const OTHER_IMAGES: [(&str, &str); 5] = [
+    ("/bitnami/zookeeper/data", "/bitnami/zookeeper/dataLog"),
+    ("/var/lib/zookeeper/data", "/var/lib/zookeeper/log"),
+    ("/var/lib/zookeeper", "/var/lib/zookeeper"),
+    ("zookeeper/data", "zookeeper/dataLog"),
+    ("data", "log"),
+];
+/// The places at which files for those images mount their volume, each with the `dataDir` in it.
+const OTHER_MOUNTS: [(&str, &str); 5] = [
+    ("/bitnami/zookeeper/data", "/bitnami/zookeeper/data"),
+    ("/bitnami/zookeeper", "/bitnami/zookeeper/data"),
+    ("/bitnami", "/bitnami/zookeeper/data"),
+    ("/var/lib/zookeeper/data", "/var/lib/zookeeper/data"),
+    ("/var/lib/zookeeper", "/var/lib/zookeeper/data"),
+];
+
+/// Returns the `dataDir` of another image, if a volume is mounted for it.
+pub(super) fn mounted_data_dir() -> Option<PathBuf> {
+    OTHER_MOUNTS
+        .into_iter()
+        .find(|(mount, _)| is_mounted(Path::new(mount)))
+        .map(|(_, data_dir)| data_dir.into())
+}
+
+fn is_mounted(folder: &Path) -> bool {
+    // A bind mount can have the device of its parent.
+    #[cfg(target_os = "linux")]
+    if let Ok(mounts) = procfs::process::Process::myself().and_then(|process| process.mountinfo()) {
+        return mounts.iter().any(|mount| mount.mount_point == folder);
+    }
+    let device = |path: &Path| path.metadata().map(|found| found.dev()).ok();
+    device(folder).is_some_and(|own| Some(own) != folder.parent().and_then(device))
+}
+
+/// Whether a folder has files, or cannot be shown to have none.
+pub(super) fn is_in_use(folder: &Path) -> bool {
+    match folder.read_dir() {
+        Ok(files) => files.flatten().any(|file| file.file_name() != "lost+found"),
+        Err(_) => folder.exists(),
+    }
+}
+
+/// Whether a log of zkd or of ZooKeeper is already in `volume`. A new log is put into `data_dir`, because many compose
+/// files keep only that volume.
+pub(super) fn log_is_in(volume: &Path, data_dir: &Path) -> bool {
+    let has = |folder: &Path, beginning: &str| {
+        let mut files = folder.read_dir().into_iter().flatten().flatten();
+        files.any(|file| file.file_name().to_string_lossy().starts_with(beginning))
+    };
+    !has(data_dir, "log-") && (has(volume, "log-") || has(volume, "version-2"))
+}
