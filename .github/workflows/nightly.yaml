@@ -34,6 +34,7 @@ jobs:
         - kerberos
         - dockerfile
         - click-house
+        - pulsar
         - simulation
         - kazoo
         - zookeeper-tests

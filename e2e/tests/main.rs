@@ -20,6 +20,7 @@ mod network;
 mod operations;
 mod pods;
 mod pravega;
+mod pulsar;
 mod quickstart;
 mod restore;
 mod security;

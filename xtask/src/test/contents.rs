@@ -64,6 +64,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
     (Torture, &["torture::"]),
     (Clients, &["e2e::clients::", "cli::take_over::page::"]),
     (ClickHouse, &["e2e::clickhouse::"]),
+    (Pulsar, &["e2e::pulsar::"]),
     (Buckets, &["zkd::archive::bucket::", "cli::zke::backups::bucket::", "cli::zke::moments::bucket::"]),
     (Stores, &["zkd::archive::bucket::a_backup_in_azure", "zkd::archive::bucket::chain::"]),
     (Migration, &["zkd::archive::zookeeper::", "zkd::archive::beside_zookeeper::"]),

@@ -25,7 +25,7 @@ const CLUSTER: &str =
     xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
-pub const STAGES: [Long; 34] = [
+pub const STAGES: [Long; 35] = [
     long(Features, 5, "", "xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
         server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
@@ -95,6 +95,7 @@ pub const STAGES: [Long; 34] = [
     long(ClickHouse, 5, SERVER, "server/wire/src/keeper server/front/src/requests/keeper
         server/tree/src/state/transaction/keeper server/zkd/src/existing_data/keeper_node e2e/tests/clickhouse
         docs/tasks/clickhouse"),
+    long(Pulsar, 2, SERVER, "server/front/src/connection/reads e2e/pulsar/ e2e/tests/pulsar"),
     long(Simulation, 9, SERVER, "server/tree/src/ server/storage/src/ server/consensus/ server/front/ testing/sim/
         testing/runtime/ testing/check/ testing/handle/ docs/internals/simulation"),
     long(Kazoo, 4, SERVER, "server/wire/src/ server/front/ e2e/kazoo/ xtask/src/kazoo"),
@@ -116,7 +117,8 @@ pub const STAGES: [Long; 34] = [
     long(Disks, 2, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install
         server/consensus/src/history server/consensus/src/handle/histories server/consensus/src/snapshots/continuity
         server/zkd/tests/archive/lost_writes
-        server/zkd/src/commands/directories server/zkd/src/commands/check server/zkd/tests/archive/sudo"),
+        server/zkd/src/commands/directories server/zkd/src/commands/check server/zkd/tests/archive/sudo
+        server/zkd/src/config/image_volumes server/zkd/src/files/writable"),
     long(Hosts, 8, "server/ client/ cli/src/ testing/torture/src/network docs/tasks/", "packaging/ cli/tests/hosts
         server/zkd/src/process/readiness server/zkd/src/commands/directories server/zkd/src/commands/recover
         docs/tasks/systemd docs/tasks/replace-disk-zoo-cfg docs/tasks/recover docs/tasks/migrate.md"),

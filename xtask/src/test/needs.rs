@@ -122,7 +122,7 @@ impl Machine {
             }
             Links | Dependencies | OtherLints | Kazoo => self.lacks(&[PYTHON]),
             Clients => self.lacks(&[PYTHON, JAVA]),
-            Differences | Migration | ZookeeperTests => self.lacks(&[JAVA]),
+            Differences | Migration | ZookeeperTests | Pulsar => self.lacks(&[JAVA]),
             Console => self.lacks(&[PYTHON, CHROMIUM]),
             Macos => self.lacks(&[PYTHON, UNPACKERS]),
             Fuzz => self.lacks(&[CPP]),

@@ -84,6 +84,8 @@ pub enum Stage {
     Clients,
     /// Long: test Keeper's extensions with ClickHouse.
     ClickHouse,
+    /// Long: test batched reads with Pulsar's metadata client.
+    Pulsar,
     /// Extended: test backups in S3 with SeaweedFS, also with ten seeded faults.
     Buckets,
     /// Long: test backups in Azure with Azurite, in S3 with 100 seeded faults, and the faults of the log archive.
@@ -159,8 +161,8 @@ impl Stage {
             | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos | Dockerfile => Use::Kubernetes,
             Seeds => Use::SpareTime,
             Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
-            | ClickHouse | Buckets | Stores | Differences | Migration | Console | Gaps | Disks | Hosts
-            | Release | Tools => Use::Servers,
+            | ClickHouse | Pulsar | Buckets | Stores | Differences | Migration | Console | Gaps | Disks
+            | Hosts | Release | Tools => Use::Servers,
         }
     }
 

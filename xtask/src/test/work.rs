@@ -120,7 +120,7 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             on_cluster(2)
         }
         Stage::Dockerfile => dockerfile::check(checkout, progress).and_then(|()| on_cluster(1)),
-        Stage::ClickHouse | Stage::Release | Stage::Tools => each(1),
+        Stage::ClickHouse | Stage::Pulsar | Stage::Release | Stage::Tools => each(1),
         Stage::Simulation => cargo_test(checkout, &["--test=sim"]),
         Stage::Seeds => {
             nice(LOWEST_PRIORITY).context("lower the priority")?;
