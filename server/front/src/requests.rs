@@ -470,7 +470,7 @@ mod tests {
             assert!(matches!(action, Action::Write(_)));
         }
         for action in ["1,", "1\n", &"a".repeat(70)].into_iter().flat_map(|item| sorted(item.repeat(1000))) {
-            assert!(matches!(action, Action::Read(Read::Refused(ErrorCode::BadArguments))));
+            assert!(matches!(action, Action::Read(Read::LongReconfig)));
         }
     }
 
