@@ -83,6 +83,9 @@ pub struct Config {
     /// `zke.replaceEmptiedServers`: whether this server, while it leads, replaces the old disk of a server whose data
     /// directory was emptied. Always false under the operator, which replaces disks itself.
     pub replace_emptied_servers: bool,
+    /// `zke.helmChart`: whether the chart runs this server without the operator. Its `dataDir` is then a folder at the
+    /// root of a volume, and the number of servers is fixed.
+    pub is_in_chart: bool,
     /// `zke.maxApplyLevel`: the highest level to which this server raises the apply level while it leads.
     pub apply_level_max: Option<u32>,
     /// `audit.enable`: whether the audit log is written.

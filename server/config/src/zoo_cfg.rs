@@ -251,6 +251,8 @@ fn finish(
         standalone_enabled: settings.take_as("standaloneEnabled", Setting::bool)?.unwrap_or(true),
         replace_emptied_servers: !matches!(ensemble, Ensemble::Managed(_))
             && settings.take_as("zke.replaceEmptiedServers", Setting::bool)?.unwrap_or(true),
+        is_in_chart: !matches!(ensemble, Ensemble::Managed(_))
+            && settings.take_as("zke.helmChart", Setting::bool)?.unwrap_or(false),
         apply_level_max: match ensemble {
             Ensemble::Managed(_) => None,
             _ => settings.take_as("zke.maxApplyLevel", Setting::positive)?.map(i32::unsigned_abs),

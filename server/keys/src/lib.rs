@@ -343,6 +343,13 @@ pub const KEYS: &[(&str, Effect)] = &[
         ),
     ),
     (
+        "zke.helmChart",
+        Differs(
+            "only zkd has this key: the chart zke sets it without the operator, so that a new ensemble needs all \
+             its servers, and other data on the volume is refused",
+        ),
+    ),
+    (
         "zke.maxApplyLevel",
         Differs(
             "only zkd has this key: the leader raises the apply level no higher, so that an upgrade can be reverted",

@@ -1,5 +1,6 @@
 //! Protects the data that exists before a start: ZooKeeper's files, a disk to convert, and the data of other servers.
 
+pub(crate) mod chart_volume;
 pub(crate) mod conversion;
 pub mod keeper_node;
 pub(crate) mod neighbours;

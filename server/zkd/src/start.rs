@@ -26,12 +26,12 @@ use zke_tree::newest_apply_level;
 
 use crate::access::Access;
 use crate::admin::{self, Disk, Front};
-use crate::config::{Config, Loaded};
+use crate::config::{Config, Ensemble, Loaded};
 use crate::daemon::{Daemon, briefing, history_note};
 use crate::existing_data::neighbours::Neighbours;
 use crate::existing_data::old_data::OldData;
 use crate::existing_data::recovery::finish_recovery;
-use crate::existing_data::{conversion, keeper_node, old_data};
+use crate::existing_data::{chart_volume, conversion, keeper_node, old_data};
 use crate::files::writable::expect_writable;
 use crate::follow;
 use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
@@ -191,6 +191,9 @@ async fn serve(
         }
         _ => members.expect_own_disk(disk_member, &known)?,
     }
+    if config.is_in_chart {
+        members.report_unlisted(&known);
+    }
     answer_peers();
     let wait_max = first_start_wait(config.client_options.tick_ms, config.init_limit_ticks);
     let founding =
@@ -323,6 +326,11 @@ async fn serve_corrupt(
 /// Checks the directories before anything is written to them.
 fn check_directories(config: &Config) -> anyhow::Result<()> {
     let Config { data_dir, log_dir, .. } = config;
+    if config.is_in_chart {
+        chart_volume::refuse_in_chart(data_dir)?;
+    } else if matches!(config.ensemble, Ensemble::Managed(_)) {
+        chart_volume::refuse_under_operator(data_dir)?;
+    }
     let earlier = old_data::refuse(data_dir, log_dir)
         .and_then(|()| old_data::refuse_other_images(data_dir, &config.dirs_of_other_images));
     // ZooKeeper's data usually belongs to another user, and needs an import, not a new owner.
@@ -383,6 +391,7 @@ fn setup(
             settings: crate::config::replicated(config),
             configured: members.configured(config),
             replace_blank_disks: config.replace_emptied_servers,
+            has_fixed_servers: config.is_in_chart,
             newest_apply_level: newest_apply_level(),
             apply_level_max: config.apply_level_max,
         },

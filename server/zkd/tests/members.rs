@@ -5,6 +5,7 @@ mod agreement;
 mod arm64;
 mod audit;
 mod backup;
+mod chart;
 mod conversion;
 mod emptied;
 mod encryption;

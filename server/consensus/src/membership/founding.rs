@@ -261,7 +261,7 @@ fn other_participants(own: &Answer, other: &Answer) -> Option<String> {
     })
 }
 
-fn missing(listed: &[InitialServer], answers: &[Result<Answer, String>]) -> String {
+pub(super) fn missing(listed: &[InitialServer], answers: &[Result<Answer, String>]) -> String {
     let missing = listed.iter().zip(answers).filter(|(server, _)| server.votes);
     let missing = missing.filter_map(|(server, answer)| Some((&server.node, answer.as_ref().err()?)));
     missing.map(|(node, error)| format!("{node} ({error})")).collect::<Vec<_>>().join(", ")

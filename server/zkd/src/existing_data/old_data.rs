@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// directories with it, because monitoring tools append it to the values of `zoo.cfg` before they compare them.
 pub const FOLDER: &str = "version-2";
 /// The file that zkd writes first into a `dataDir`: see [`zke_storage::Identity`].
-const IDENTITY: &str = "identity";
+pub(super) const IDENTITY: &str = "identity";
 /// The file name prefixes of our own snapshots. An import and an offline restore write a snapshot before the identity.
 const SNAPSHOTS: [&str; 2] = ["snapshot-", "staged-"];
 /// The file name prefix of our own log, whose numbers have leading zeros. A folder such as `log-dir` does not match.
@@ -78,7 +78,7 @@ pub fn refuse_other_images(data_dir: &Path, others: &[(PathBuf, PathBuf)]) -> Re
     others.iter().try_for_each(|(data_dir, log_dir)| refuse_zookeeper(data_dir, log_dir))
 }
 
-fn refuse_zookeeper(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
+pub(super) fn refuse_zookeeper(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
     let find = |dir: &Path| {
         let folder = dir.join(FOLDER);
         // Other files, such as those with epochs, contain no nodes.

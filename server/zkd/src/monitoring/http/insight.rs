@@ -1,6 +1,6 @@
 //! Serves the queries of `zke` in a pod, where they arrive through a forwarded port.
 //!
-//! Kubernetes has checked that the person may forward ports of this pod. Without an operator, loopback proves nothing,
+//! Kubernetes has checked that the person may forward ports of this pod. Outside a pod, loopback proves nothing,
 //! because every user of the machine can connect from there.
 
 use std::net::SocketAddr;
@@ -58,7 +58,7 @@ async fn follow(
 }
 
 fn is_forwarded(daemon: &Daemon, peer: SocketAddr, headers: &HeaderMap) -> bool {
-    matches!(daemon.config.ensemble, Ensemble::Managed(_))
+    (matches!(daemon.config.ensemble, Ensemble::Managed(_)) || daemon.config.is_in_chart)
         && zke_console::is_local_request(peer.ip(), headers)
         && headers.contains_key(HTTP_HEADER)
 }
