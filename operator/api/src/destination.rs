@@ -1,5 +1,7 @@
 //! The place where archives are stored: a claim or a bucket.
 
+pub mod pod_access;
+
 use std::fmt;
 
 use kube::KubeSchema;

@@ -61,7 +61,7 @@ pub use client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
 pub use crd::{crds, render};
 pub use destination::{
     AzureDestination, ClaimDestination, Destination, ENCRYPTION_KEY, Encryption, GcsDestination,
-    S3Destination,
+    S3Destination, pod_access,
 };
 pub use duration::Duration;
 pub use ensemble::{
@@ -110,6 +110,8 @@ pub const GROUP: &str = "zkensemble.dev";
 
 /// On every object of an ensemble: the name of the ensemble.
 pub const NAME_LABEL: &str = "zkensemble.dev/name";
+/// Instead of [`NAME_LABEL`], on the objects of an ensemble that the chart runs without the operator.
+pub const WITHOUT_OPERATOR_LABEL: &str = "zkensemble.dev/without-operator";
 /// On Jobs, and on all pods that work for an ensemble but are not its members: the name of the ensemble.
 pub const ENSEMBLE_LABEL: &str = "zkensemble.dev/ensemble";
 

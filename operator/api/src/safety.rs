@@ -15,6 +15,7 @@ pub const START_FAILURES: [&str; 2] = ["ArchiveRefused", "RestoreFailed"];
 /// Whether a claim with these labels is that of a member. Its name does not show that: see `storage.claimPrefix`.
 pub fn is_member_claim<'a>(label: impl Fn(&str) -> Option<&'a str>) -> bool {
     label(NAME_LABEL).is_some() && label("app.kubernetes.io/name") == Some("zkd")
+        || label(crate::WITHOUT_OPERATOR_LABEL).is_some()
 }
 
 /// Whether a ZkRestore with this status may still read an archive.

@@ -25,8 +25,8 @@ use k8s_openapi::api::core::v1::{
     PodTemplateSpec, ResourceRequirements, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use zke_api::pod_access::mount_read_only;
 
-use crate::kubernetes::pods::mount_read_only;
 use crate::model::ensemble::Ensemble;
 use crate::model::pod_ids::PodIds;
 use crate::pod::Template;

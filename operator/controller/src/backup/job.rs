@@ -112,7 +112,7 @@ pub fn copy_image_and_placement(job: &mut Job, request: &Request, member: &Pod) 
     // All Jobs on a claim need the same level, whatever that of this member is.
     let context = own.security_context.get_or_insert_default();
     context.se_linux_options = label.or(context.se_linux_options.take());
-    archive::set_account(own, &request.spec.destination);
+    request.spec.destination.set_account(own);
     if let Some((own, zkd)) = own.containers.first_mut().zip(server(theirs)) {
         own.image.clone_from(&zkd.image);
         own.image_pull_policy.clone_from(&zkd.image_pull_policy);

@@ -6,8 +6,9 @@ use k8s_openapi::api::batch::v1::{Job, JobSpec};
 use k8s_openapi::api::core::v1::{PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use zke_api::ENSEMBLE_LABEL;
+use zke_api::pod_access::{AZURE_IDENTITY_LABEL, needs_azure_identity};
 
-use crate::job::{BACKOFF_LIMIT, archive, claims, members};
+use crate::job::{BACKOFF_LIMIT, claims, members};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::inherit;
@@ -18,9 +19,6 @@ pub const DEADLINE_S: i64 = 3_600;
 /// The labels and annotations that switch the sidecars of Istio and Linkerd off.
 const NO_SIDECAR: [(&str, &str); 2] =
     [("sidecar.istio.io/inject", "false"), ("linkerd.io/inject", "disabled")];
-
-/// The label for which Azure's webhook gives a pod the identity of its ServiceAccount.
-const AZURE_IDENTITY_LABEL: &str = "azure.workload.identity/use";
 
 /// A Job without its pod.
 pub struct Outline<'a> {
@@ -98,7 +96,7 @@ fn template(
         all.into_iter().flatten().filter(|(key, value)| NO_SIDECAR.contains(&(key, value)))
     };
     labels.extend(switches(members.labels));
-    if archive::needs_azure_identity(&pod) {
+    if needs_azure_identity(&pod) {
         labels.insert(AZURE_IDENTITY_LABEL.to_owned(), "true".to_owned());
     }
     let annotations =

@@ -9,8 +9,8 @@ use k8s_openapi::api::core::v1::{
 use serde_json::json;
 use zke_admin::briefing::{self, Briefing};
 use zke_api::Server;
+use zke_api::pod_access::mount_read_only;
 
-use crate::kubernetes::pods;
 use crate::model::ensemble::Ensemble;
 use crate::model::names::Names;
 use crate::pod::pod_template::log_filter;
@@ -69,5 +69,5 @@ pub fn mount(pod: &mut PodSpec, names: &Names) {
         variable.value_from = Some(EnvVarSource { config_map_key_ref: Some(key), ..EnvVarSource::default() });
     }
     let config_map = Some(ConfigMapVolumeSource { name, ..ConfigMapVolumeSource::default() });
-    pods::mount_read_only(pod, Volume { name: VOLUME.to_owned(), config_map, ..Volume::default() }, PATH);
+    mount_read_only(pod, Volume { name: VOLUME.to_owned(), config_map, ..Volume::default() }, PATH);
 }

@@ -3,12 +3,12 @@
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodSpec, Volume};
 use zke_api::ServerClaim;
+use zke_api::pod_access::mount_read_only;
 use zke_plan::{EnsembleId, MemberId};
 
 use crate::ensemble::restore::{Data, Files};
 use crate::job::outline::Outline;
 use crate::job::{self, Mount, REPORT_PATH};
-use crate::kubernetes::pods;
 use crate::model::ensemble::Ensemble;
 use crate::model::names::ADMIN_PORT;
 use crate::pod::pod_template::{TLS_PATH, resources};
@@ -97,7 +97,7 @@ fn for_zookeeper(ensemble: &Ensemble, server: &ServerClaim, mut pod: PodSpec) ->
         }),
         ..Volume::default()
     };
-    pods::mount_read_only(&mut pod, volume, ZOOKEEPER_LOG_PATH);
+    mount_read_only(&mut pod, volume, ZOOKEEPER_LOG_PATH);
     pod
 }
 

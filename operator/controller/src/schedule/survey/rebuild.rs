@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::PodSpec;
 use zke_api::{RebuildCheck, RebuildFinding};
 use zke_report::{Prospect, Reason, Rebuild};
 
-use crate::job::archive;
 use crate::job::outcome::{JobFailure, job_failure, valid_reason};
 use crate::model::rebuild::NO_BACKUP;
 use crate::pod::pod_template::variable;
@@ -15,7 +14,7 @@ use crate::text::shortened;
 /// Adds the request to the pod. It consists of variables, which older servers ignore.
 pub fn ask(pod: &mut PodSpec, observation: &Observation) {
     let Some((destination, _)) = &observation.rebuild else { return };
-    let key_file = archive::mount_age_key(pod, destination);
+    let key_file = destination.mount_age_key(pod);
     let variables = pod.containers[0].env.get_or_insert_default();
     variables.push(variable("ZKD_SURVEY_REBUILD", "true"));
     variables.extend(key_file.map(|file| variable("ZKD_SURVEY_REBUILD_KEY_FILE", &file)));
