@@ -31,7 +31,7 @@ fn of<T>(member: &str, values: impl IntoIterator<Item = T>) -> impl Iterator<Ite
 fn left_out(target: &Target<'_>, answered: &[Summary]) -> Option<String> {
     let peers = answered.iter().flat_map(|one| &one.peers).map(|peer| peer.name.as_str());
     let missing: BTreeSet<_> = peers.filter(|name| answered.iter().all(|one| one.name != *name)).collect();
-    (target.managed.is_none() && !missing.is_empty()).then(|| {
+    (!target.place.is_kubernetes() && !missing.is_empty()).then(|| {
         let names = Vec::from_iter(missing).join(", ");
         format!("The clients of {names} are not shown. Start all servers and list them in --hosts.")
     })

@@ -11,6 +11,8 @@ pub mod login;
 pub mod member;
 mod proxy;
 pub mod session;
+pub mod temporary_pod;
+pub mod unmanaged;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +31,7 @@ use crate::output;
 use cluster::{Cluster, Managed};
 use login::Login;
 use member::{Member, Route};
+use unmanaged::Unmanaged;
 
 pub const CLIENT_PORT: u16 = 2181;
 pub const SECURE_CLIENT_PORT: u16 = 2281;
@@ -71,8 +74,10 @@ pub struct ConnectOptions {
 /// The ensemble and the members that the arguments select.
 pub struct Target<'a> {
     pub place: &'a ConnectOptions,
-    /// The ZkEnsemble; `None` outside Kubernetes.
+    /// The ZkEnsemble; `None` without the operator.
     pub managed: Option<Managed>,
+    /// The StatefulSet, in Kubernetes without the operator.
+    pub unmanaged: Option<Unmanaged>,
     pub members: Vec<Member>,
 }
 
@@ -124,11 +129,15 @@ impl ConnectOptions {
         let name = name.or(self.ensemble.as_deref());
         let member = |name, route| Member { name, route, request_timeout: self.request_timeout };
         if self.is_kubernetes() {
-            let managed = Cluster::connect(self).await?.find(name).await?;
-            let pods = managed.status.members.iter();
-            let members =
-                pods.map(|pod| member(pod.name.clone(), Route::Pod(managed.cluster.clone()))).collect();
-            return Ok(Target { place: self, managed: Some(managed), members });
+            let cluster = Cluster::connect(self).await?;
+            let (managed, unmanaged) = match cluster.find(name).await {
+                Ok(managed) => (Some(managed), None),
+                Err(error) => (None, Some(Unmanaged::find(cluster.clone(), name, error).await?)),
+            };
+            let pods = managed.iter().flat_map(|it| &it.status.members).map(|pod| pod.name.clone());
+            let pods = pods.chain(unmanaged.iter().flat_map(Unmanaged::pods));
+            let members = pods.map(|pod| member(pod, Route::Pod(cluster.clone()))).collect();
+            return Ok(Target { place: self, managed, unmanaged, members });
         }
         let kubeconfig = self.kubeconfig.as_ref().map(|_| "--kubeconfig");
         if let Some(name) = name.or(self.namespace.as_deref()).or(self.context.as_deref()).or(kubeconfig) {
@@ -142,11 +151,18 @@ impl ConnectOptions {
             .iter()
             .map(|dir| member(dir.display().to_string(), Route::Socket(dir.join("admin.sock"))));
         let remote = self.hosts.iter().map(|host| member(host.clone(), Route::Host(tls.clone())));
-        Ok(Target { place: self, managed: None, members: local.chain(remote).collect() })
+        Ok(Target { place: self, managed: None, unmanaged: None, members: local.chain(remote).collect() })
     }
 }
 
 impl Target<'_> {
+    /// Refuses a command that needs the operator in Kubernetes, if the ensemble runs without it.
+    pub fn refuse_unmanaged(&self, advice: &str) -> Result<()> {
+        let Some(Unmanaged { name, .. }) = &self.unmanaged else { return Ok(()) };
+        Err(Exit::Usage
+            .because(format!("this command needs the operator, and {name} runs without it: {advice}")))
+    }
+
     /// Queries the state of all members at once. A member that is named twice appears once, with its admin socket.
     pub async fn survey(&self) -> Vec<(&Member, Result<Summary>)> {
         let mut answers =

@@ -13,6 +13,7 @@ use tokio::net::TcpListener;
 use crate::common_args::EnsembleName;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
+use crate::reach::member::Route;
 use crate::reach::{HTTP_PORT, Target, leads};
 
 /// Maximum number of forwarded connections. A browser opens six to one host.
@@ -40,7 +41,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
         members.iter().max_by_key(|(member, summary)| (member.has_socket(), leads(summary), summary.serving));
     let (member, _) =
         best.ok_or_else(|| Exit::NotFound.because("no member with this name answers: see zke status"))?;
-    let Some(managed) = &target.managed else {
+    let Route::Pod(cluster) = &member.route else {
         let port = asked.port.unwrap_or(HTTP_PORT);
         let host = member.name.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
         if member.has_socket() || host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
@@ -51,7 +52,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
             "the console answers only on its own machine: run ssh -L {port}:localhost:{port} {host}, and open {}", url(port)
         )));
     };
-    if managed.object["spec"]["server"]["console"] == "Off" {
+    if target.managed.as_ref().is_some_and(|managed| managed.object["spec"]["server"]["console"] == "Off") {
         return Err(Exit::Conflict.because("the console is off: set spec.server.console to Read"));
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, asked.port.unwrap_or(0))).await;
@@ -61,7 +62,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
     // Each connection is forwarded separately, so the address still works after the pod has restarted.
     let accepted = stream::poll_fn(|context| listener.poll_accept(context).map(Result::ok));
     let forward = accepted.for_each_concurrent(CONNECTIONS_MAX, async |(mut browser, _)| {
-        match managed.cluster.forward(&member.name, HTTP_PORT).await {
+        match cluster.forward(&member.name, HTTP_PORT).await {
             // A browser may close its connection at any time.
             Ok(mut pod) => drop(tokio::io::copy_bidirectional(&mut browser, &mut pod).await),
             Err(error) => {

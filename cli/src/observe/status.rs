@@ -43,6 +43,7 @@ pub async fn collect(target: &Target<'_>) -> Overview {
         target.survey().await.into_iter().map(|(member, answer)| (member.name.clone(), answer)).collect();
     let managed = target.managed.as_ref();
     let name = managed.map(|one| format!("{}/{}", one.cluster.namespace, one.name));
+    let name = name.or_else(|| target.unmanaged.as_ref().map(|one| one.full_name()));
     let reported =
         managed.map(|one| KubernetesStatus { status: &one.status, is_current: is_observed(&one.object) });
     compose(name, &answers, reported, Timestamp::now())

@@ -1,5 +1,7 @@
 //! `backup`.
 
+mod by_pod;
+
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -15,7 +17,7 @@ use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::bucket::BucketOptions;
 use crate::reach::claim::ClaimOptions;
-use crate::reach::cluster::Managed;
+use crate::reach::cluster::{Cluster, Managed};
 use crate::reach::destination::{Address, Destination};
 use crate::reach::{ConnectOptions, Target};
 
@@ -38,7 +40,7 @@ pub struct Backup {
 
 pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<()> {
     // With the longest allowed ensemble name, the generated name just fits the length limit for backups.
-    let name = |prefix| {
+    let name = |prefix: &str| {
         asked
             .name
             .clone()
@@ -51,6 +53,13 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             .because("the options for a bucket need --to s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"));
     }
     ignored::warn_of_common(target.place, service.as_slice());
+    if let Some(ensemble) = &target.unmanaged {
+        let to =
+            location.ok_or_else(|| Exit::Usage.because("name a PersistentVolumeClaim or a URL with --to"))?;
+        let destination = asked.bucket.destination(&to)?;
+        expect_secrets(target, asked, &ensemble.cluster, &destination).await?;
+        return by_pod::run(target, ensemble, destination, &name(&ensemble.name), format).await;
+    }
     let Some(managed) = &target.managed else {
         let socket = data_dir(target.place)?.join("admin.sock");
         let Some((to, Address::Direct(location))) = asked.to.as_ref().zip(location) else {
@@ -79,18 +88,8 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             Exit::Usage.because("no earlier backup is known: name a PersistentVolumeClaim or a URL with --to")
         })?),
     };
-    asked.bucket.expect_key_used(&destination)?;
-    let files: &[&str] =
-        if service.is_some() { &["store-ca-file", "backup-key-file"] } else { &["backup-key-file"] };
-    ignored::warn(target.place, files, "a Job reads only Secrets: see --ca-secret and --encryption-secret");
+    expect_secrets(target, asked, &managed.cluster, &destination).await?;
     warn_of_less_protection(managed, &destination).await;
-    // The operator would wait for a mistyped Secret until the deadline of the backup.
-    for secret in asked.bucket.settings.secrets() {
-        match managed.cluster.expect_exists("", "Secret", secret).await {
-            Err(error) if Exit::of(&error) == Exit::NotFound => return Err(error),
-            _ => {}
-        }
-    }
     let name = name(&managed.name);
     managed
         .create::<ZkBackup>(&name, json!({"ensembleRef": {"name": managed.name}, "destination": destination}))
@@ -106,6 +105,27 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             .map_break(|()| format!("ZkBackup {name} contains all data up to zxid {zxid}, in {size}")))
     };
     asked.wait.follow(&name, &output::progress("backing up", None), format, poll).await
+}
+
+/// Checks that a pod can read the keys. It would wait for a mistyped Secret until the deadline of the backup.
+async fn expect_secrets(
+    target: &Target<'_>,
+    asked: &Backup,
+    cluster: &Cluster,
+    destination: &Value,
+) -> Result<()> {
+    asked.bucket.expect_key_used(destination)?;
+    let is_bucket =
+        asked.to.as_deref().and_then(|to| to.parse::<Address>().ok()).is_some_and(|to| to.url().is_some());
+    let files: &[&str] = if is_bucket { &["store-ca-file", "backup-key-file"] } else { &["backup-key-file"] };
+    ignored::warn(target.place, files, "a Job reads only Secrets: see --ca-secret and --encryption-secret");
+    for secret in asked.bucket.settings.secrets() {
+        match cluster.expect_exists("", "Secret", secret).await {
+            Err(error) if Exit::of(&error) == Exit::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Compares a destination with the ensemble, and with its schedules and its last backup as far as the user may see them.

@@ -121,6 +121,7 @@ async fn close(
     bar: &ProgressBar,
 ) -> Result<u64> {
     let ticket = before.close_ticket;
+    target.refuse_unmanaged("restart some of the clients")?;
     let Some(managed) = &target.managed else {
         let request = CloseConnectionsRequest { expect_ticket: ticket, count };
         return Ok(member.admin(async |admin| admin.close_connections(request).await).await?.closed.into());

@@ -31,6 +31,7 @@ pub struct Move {
 }
 
 pub async fn run(target: &Target<'_>, asked: &Move, format: Format) -> Result<()> {
+    target.refuse_unmanaged("delete the pod of the leader, which first hands its role to another member")?;
     let (from, to) = match &target.managed {
         Some(managed) => {
             withdrawing(Some(managed), MoveLeader::ANNOTATION, asked.by_operator(managed)).await?

@@ -20,7 +20,9 @@ pub enum DesiredState {
 }
 
 pub async fn run(place: &ConnectOptions, asked: &Change, wanted: DesiredState, format: Format) -> Result<()> {
-    let Some(managed) = place.find(asked.named.name.as_deref()).await?.managed else {
+    let target = place.find(asked.named.name.as_deref()).await?;
+    target.refuse_unmanaged("set replicaCount to 0 to stop the members, and back to start them")?;
+    let Some(managed) = target.managed else {
         return Err(Exit::Usage.because(
             "this command is for the operator in Kubernetes. Elsewhere, stop and start the servers with your service manager",
         ));

@@ -44,6 +44,7 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
             "No recovery is needed: the ensemble has a majority and serves clients.",
         );
     }
+    target.refuse_unmanaged("see docs/tasks/subchart.md#import-restore-or-recover")?;
     if let Some(managed) = &target.managed {
         return by_operator(managed, format);
     }

@@ -19,6 +19,7 @@ use crate::reach::cluster::{Managed, condition};
 use crate::reach::{Target, leads};
 
 pub async fn run(target: &Target<'_>, wait: &Wait, format: Format) -> Result<()> {
+    target.refuse_unmanaged("use kubectl rollout restart on its StatefulSet")?;
     match &target.managed {
         Some(managed) => pods(managed, wait, format).await,
         None => processes(target, wait, format).await,

@@ -2,27 +2,17 @@
 
 mod pod;
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result};
 use clap::Args;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::DynamicObject;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
-use zke_api::{ZkBackup, ZkEnsemble, safety};
-use zke_report::{Reason, Report};
+use zke_api::{WITHOUT_OPERATOR_LABEL, ZkBackup, ZkEnsemble, safety};
 
 use self::pod::{Models, Task};
-use super::ConnectOptions;
 use super::cluster::{Cluster, Kind, name_of};
-use crate::exit::{Exit, interruptible, sentence};
-use crate::output;
-
-/// Time limit for the start of the pod. It is enough to wait for a backup, attach a volume and pull an image.
-const START_LIMIT: Duration = Duration::from_secs(300);
-const POLL: Duration = Duration::from_millis(500);
+use super::{ConnectOptions, temporary_pod};
+use crate::exit::Exit;
 
 /// A file or folder on a claim.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,13 +67,8 @@ impl ClaimOptions {
         }
         let name = format!("zke-reader-{:08x}", rand::random::<u32>());
         let pod = models(&cluster, place, claim).await?.pod(&name, self, &task)?;
-        let log = interruptible(follow(&cluster, &name, &pod)).await;
-        if let Err(error) = cluster.delete::<Pod>(&name).await
-            && !matches!(Exit::of(&error), Exit::NotFound | Exit::Denied if log.is_err())
-        {
-            output::warn(&sentence(&error));
-        }
-        log.with_context(|| format!("cannot use claim {claim}"))
+        let ended = temporary_pod::run(&cluster, &pod, "reading the claim").await;
+        ended.map(|ended| ended.log).with_context(|| format!("cannot use claim {claim}"))
     }
 }
 
@@ -99,14 +84,17 @@ async fn models(cluster: &Cluster, place: &ConnectOptions, name: &str) -> Result
     let preferred = place.ensemble.as_deref().or(backup["spec"]["ensembleRef"]["name"].as_str());
     let ensembles = visible::<ZkEnsemble>(cluster).await?.into_iter();
     let ensemble = ensembles.min_by_key(|ensemble| Some(name_of(ensemble)) != preferred).unwrap_or_default();
-    let set =
-        visible::<StatefulSet>(cluster).await?.into_iter().find(|set| name_of(set) == name_of(&ensemble));
+    let is_model = |set: &Value| match ensemble.is_null() {
+        true => set["metadata"]["labels"][WITHOUT_OPERATOR_LABEL].is_string(),
+        false => name_of(set) == name_of(&ensemble),
+    };
+    let set = visible::<StatefulSet>(cluster).await?.into_iter().find(is_model);
     let member = set.unwrap_or_default()["spec"]["template"]["spec"].clone();
     Ok(Models { claim, backup, ensemble, member })
 }
 
 /// With SELinux, a second pod would lock a member out of its volume.
-fn expect_no_member(name: &str, claim: &Value) -> Result<()> {
+pub fn expect_no_member(name: &str, claim: &Value) -> Result<()> {
     if safety::is_member_claim(|key| claim["metadata"]["labels"][key].as_str()) {
         return Err(
             Exit::Usage.because(format!("{name} is the claim of a member: name the claim with the backups"))
@@ -121,52 +109,6 @@ async fn visible<K: Kind>(cluster: &Cluster) -> Result<Vec<Value>> {
         Err(error) if matches!(Exit::of(&error), Exit::Denied | Exit::NotFound) => Ok(Vec::new()),
         all => all,
     }
-}
-
-/// Creates the pod, and returns its log after it has succeeded.
-async fn follow(cluster: &Cluster, name: &str, pod: &DynamicObject) -> Result<String> {
-    let (begun, _bar) = (Instant::now(), output::progress("reading the claim", None));
-    while let Err(error) = cluster.create::<Pod>(pod).await {
-        // A Job may hold the last room in a quota.
-        if !sentence(&error).contains("exceeded quota") || begun.elapsed() > START_LIMIT {
-            return Err(error);
-        }
-        output::warn("the pod that reads the claim waits for room in the quota");
-        sleep(POLL).await;
-    }
-    loop {
-        let pod = cluster.get::<Pod>(name).await?;
-        let (status, state) = (&pod["status"], &pod["status"]["containerStatuses"][0]["state"]);
-        let causes = [&state["terminated"], &state["waiting"], status, &status["conditions"][0]];
-        let cause =
-            causes.iter().find_map(|it| it["message"].as_str().or(it["reason"].as_str())).unwrap_or_default();
-        match (status["phase"].as_str(), state["waiting"]["reason"].as_str()) {
-            (Some("Succeeded"), _) => return cluster.job_log(&pod).await,
-            (Some("Failed"), _) => return Err(failure(cause)),
-            (_, Some("ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName")) => {
-                return Err(Exit::Failed.because(format!("{cause}: name another image with --reader-image")));
-            }
-            (Some("Pending"), _) if begun.elapsed() > START_LIMIT => {
-                return Err(Exit::TimedOut
-                    .because(format!("pod {name} did not start within {START_LIMIT:?}: {cause}")));
-            }
-            _ => sleep(POLL).await,
-        }
-    }
-}
-
-/// Explains the termination message of the pod.
-fn failure(message: &str) -> anyhow::Error {
-    let report = Report::parse(message).unwrap_or_else(|| Report::new(Reason::Unknown, message.to_owned()));
-    let message = report.message.trim();
-    let advice = if message.contains("Permission denied") {
-        "; name the user that wrote the files with --reader-user"
-    } else if message.contains("Usage:") {
-        "\nName an image of version 0.3.0 or later with --reader-image"
-    } else {
-        ""
-    };
-    Exit::of_reason(Reason::parse(&report.reason)).because(format!("{message}{advice}"))
 }
 
 #[cfg(test)]

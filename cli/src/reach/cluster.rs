@@ -87,14 +87,19 @@ impl Cluster {
     async fn only_ensemble(&self) -> Result<Value> {
         let (mut all, namespace) = (self.list::<ZkEnsemble>("").await?, &self.namespace);
         if all.len() > 1 {
-            let names = all.iter().map(name_of).collect::<Vec<_>>().join(", ");
-            return Err(Exit::Usage.because(format!(
-                "namespace {namespace} has the ensembles {names}: choose one with -e NAME"
-            )));
+            return Err(self.several(&all));
         }
         all.pop().ok_or_else(|| {
             Exit::NotFound.because(format!("namespace {namespace} has no ZkEnsemble: use -n NAMESPACE, or --hosts for servers outside Kubernetes"))
         })
+    }
+
+    /// Returns the error for a command that has not named one of these ensembles.
+    pub fn several(&self, ensembles: &[Value]) -> Error {
+        let (namespace, names) =
+            (&self.namespace, ensembles.iter().map(name_of).collect::<Vec<_>>().join(", "));
+        Exit::Usage
+            .because(format!("namespace {namespace} has the ensembles {names}: choose one with -e NAME"))
     }
 
     pub async fn get<K: Kind>(&self, name: &str) -> Result<Value> {

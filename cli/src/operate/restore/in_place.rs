@@ -16,6 +16,7 @@ use crate::reach::Target;
 use crate::reach::cluster::Managed;
 
 pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result<()> {
+    target.refuse_unmanaged("see docs/tasks/subchart.md#import-restore-or-recover")?;
     let managed = target.managed.as_ref().ok_or_else(|| {
         Exit::Usage.because(
             "--in-place needs the operator: use --path, or see docs/tasks/restore.md#without-the-operator",

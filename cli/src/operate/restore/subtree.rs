@@ -14,6 +14,7 @@ use crate::reach::Target;
 use crate::reach::cluster::Cluster;
 
 pub async fn run(target: &Target<'_>, asked: &Restore, path: &str, format: Format) -> Result<()> {
+    target.refuse_unmanaged("see docs/tasks/subchart.md#import-restore-or-recover")?;
     let Some(managed) = &target.managed else {
         let (socket, token) = (data_dir(target.place)?.join("admin.sock"), fresh_name("restore"));
         let switches =

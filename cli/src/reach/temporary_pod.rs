@@ -1,0 +1,84 @@
+//! Runs a pod with one command of `zkd` until it ends, and deletes it.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::DynamicObject;
+use tokio::time::{Instant, sleep};
+use zke_report::{Reason, Report};
+
+use super::cluster::Cluster;
+use crate::exit::{Exit, interruptible, sentence};
+use crate::output;
+
+/// Time limit for the start of the pod. It is enough to wait for a backup, attach a volume and pull an image.
+const START_LIMIT: Duration = Duration::from_secs(300);
+const POLL: Duration = Duration::from_millis(500);
+
+/// The output of a pod that has succeeded.
+pub struct Ended {
+    pub log: String,
+    /// The termination message.
+    pub message: String,
+}
+
+/// `doing` describes the work to the user.
+pub async fn run(cluster: &Cluster, pod: &DynamicObject, doing: &str) -> Result<Ended> {
+    let name = pod.metadata.name.as_deref().unwrap_or_default();
+    let ended = interruptible(follow(cluster, name, pod, doing)).await;
+    if let Err(error) = cluster.delete::<Pod>(name).await
+        && !matches!(Exit::of(&error), Exit::NotFound | Exit::Denied if ended.is_err())
+    {
+        output::warn(&sentence(&error));
+    }
+    ended
+}
+
+/// Creates the pod, and waits until it has succeeded.
+async fn follow(cluster: &Cluster, name: &str, pod: &DynamicObject, doing: &str) -> Result<Ended> {
+    let (begun, _bar) = (Instant::now(), output::progress(doing, None));
+    while let Err(error) = cluster.create::<Pod>(pod).await {
+        // A Job may hold the last room in a quota.
+        if !sentence(&error).contains("exceeded quota") || begun.elapsed() > START_LIMIT {
+            return Err(error);
+        }
+        output::warn(&format!("the pod for {doing} waits for room in the quota"));
+        sleep(POLL).await;
+    }
+    loop {
+        let pod = cluster.get::<Pod>(name).await?;
+        let (status, state) = (&pod["status"], &pod["status"]["containerStatuses"][0]["state"]);
+        let causes = [&state["terminated"], &state["waiting"], status, &status["conditions"][0]];
+        let cause =
+            causes.iter().find_map(|it| it["message"].as_str().or(it["reason"].as_str())).unwrap_or_default();
+        match (status["phase"].as_str(), state["waiting"]["reason"].as_str()) {
+            (Some("Succeeded"), _) => {
+                return Ok(Ended { log: cluster.job_log(&pod).await?, message: cause.to_owned() });
+            }
+            (Some("Failed"), _) => return Err(failure(cause)),
+            (_, Some("ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName")) => {
+                return Err(Exit::Failed.because(format!("{cause}: name another image with --reader-image")));
+            }
+            (Some("Pending"), _) if begun.elapsed() > START_LIMIT => {
+                return Err(Exit::TimedOut
+                    .because(format!("pod {name} did not start within {START_LIMIT:?}: {cause}")));
+            }
+            _ => sleep(POLL).await,
+        }
+    }
+}
+
+/// Explains the termination message of the pod.
+fn failure(message: &str) -> anyhow::Error {
+    let report = Report::parse(message).unwrap_or_else(|| Report::new(Reason::Unknown, message.to_owned()));
+    let message = report.message.trim();
+    let advice = if message.contains("Permission denied") {
+        "; name the user that wrote the files with --reader-user"
+    } else if message.contains("Usage:") {
+        "\nName an image of version 0.3.0 or later with --reader-image"
+    } else {
+        ""
+    };
+    Exit::of_reason(Reason::parse(&report.reason)).because(format!("{message}{advice}"))
+}
