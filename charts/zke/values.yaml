@@ -1,6 +1,10 @@
 # These values have the names of Bitnami's ZooKeeper chart, except for `ensemble` and `backup`. Other values cause a warning.
 
 ensemble:
+  # If false, the chart runs a plain StatefulSet, and needs no CRD and only the rights of a namespace. TLS, users,
+  # scheduled backups and another number of members then cannot be set. Choose before the first install: see
+  # docs/tasks/subchart.md.
+  useOperator: true
   # Name of the ZkEnsemble, of its pods and of its claims. The full name when empty.
   name: ""
   # Any fields of a ZkEnsemble's spec. They have priority over all other values. A list replaces the whole list.
@@ -59,7 +63,7 @@ image:
 # A parent chart that builds the addresses of the members from this value must set it.
 replicaCount: null
 
-# A change of these three restarts no member.
+# Under the operator, a change of these three restarts no member.
 logLevel: INFO
 maxClientCnxns: 60
 fourlwCommandsWhitelist: srvr, mntr, ruok
@@ -102,7 +106,7 @@ persistence:
   # The size limits the tree: 8Gi allows 2.8 GiB. The tree is held in memory, so set resources.limits.memory too.
   # See "Memory" in docs/reference/sizing.md.
   size: 8Gi
-  # "-" for prepared volumes without a class.
+  # "-" for prepared volumes without a class. A new ensemble ignores "-" if enabled is false.
   storageClass: ""
   selector: {}
   labels: {}
@@ -139,7 +143,7 @@ metrics:
     type: ClusterIP
     port: 9141
     annotations: {prometheus.io/scrape: "true", prometheus.io/path: /metrics}
-  # The operator creates a PodMonitor.
+  # Creates a PodMonitor.
   serviceMonitor:
     enabled: false
     interval: ""
@@ -149,7 +153,7 @@ pdb:
   create: true
 serviceAccount:
   create: true
-  # When empty, the operator creates one. Change it in an upgrade of its own: Helm deletes the earlier account, so the
+  # When empty, the ensemble gets its own. Change it in an upgrade of its own: Helm deletes the earlier account, so the
   # operator cannot roll back a failed update.
   name: ""
 

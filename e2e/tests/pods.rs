@@ -9,6 +9,7 @@ mod outside;
 mod own_parts;
 mod placement;
 mod rules;
+mod subchart;
 mod template;
 
 use std::io::{Read, Write};

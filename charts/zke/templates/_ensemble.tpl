@@ -1,27 +1,32 @@
 {{/* The parts of "zke.translation" for members, image, storage and settings. */}}
 {{- define "zke.spec.members" -}}
 {{- $name := include "zke.ensemble" .root }}
-{{- if gt (len $name) 40 }}
-  {{- fail (print "the name " $name " has more than 40 characters: set a shorter ensemble.name. The Services keep their names") }}
+{{- $longest := empty .usesOperator | ternary 52 40 }}
+{{- if gt (len $name) $longest }}
+  {{- fail (print "the name " $name " has more than " $longest " characters: set a shorter ensemble.name. The Services keep their names") }}
 {{- end }}
 {{- $isUnset := kindIs "invalid" .values.replicaCount }}
 {{- $count := $isUnset | ternary 1 .values.replicaCount }}
 {{- if not (regexMatch "^[0-9]+$" (toString $count)) }}{{ fail "replicaCount must be 1, 3, 5 or 7" }}{{ end }}
 {{- $asked := int64 $count }}
 {{- $live := dict }}
-{{- if and (or $isUnset (not $asked)) (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
+{{- if not .usesOperator }}
+  {{- with lookup "apps/v1" "StatefulSet" (include "zke.namespace" .root) $name | dig "metadata" "annotations" "zkensemble.dev/members" "" }}
+    {{- $live = dict "spec" (dict "replicas" (int .)) }}
+  {{- end }}
+{{- else if and (or $isUnset (not $asked)) (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
   {{- $live = lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" (include "zke.namespace" .root) $name }}
 {{- end }}
 {{- /* `helm upgrade --set` resets all other values. That would also remove authentication and the generated passwords. */}}
 {{- $present := dig "spec" "replicas" 1 $live | int }}
 {{- if and $isUnset (not .own.replicas) (gt $present 1) }}
-  {{- fail (print "the ZkEnsemble " $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add --reuse-values, or your values file with replicaCount. Setting only replicaCount resets all other values, including authentication") }}
+  {{- fail (print "the " (empty .usesOperator | ternary "ensemble " "ZkEnsemble ") $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add --reuse-values, or your values file with replicaCount. Setting only replicaCount resets all other values, including authentication") }}
 {{- end }}
 {{- $replicas := div $asked 2 | mul 2 | add1 | min 7 }}
 {{- if not $asked }}
   {{- /* `zke resume` ends the hibernation with this number of members. */}}
   {{- $replicas = dig "spec" "replicas" $replicas $live }}
-  {{- if not (or $live .own.replicas) }}
+  {{- if and .usesOperator (not (or $live .own.replicas)) }}
 replicaCount is 0 and no ZkEnsemble was found, so `zke resume` would keep only 1 member: end the hibernation by setting replicaCount.
   {{- end }}
 {{- else if ne $asked $replicas }}
@@ -76,6 +81,10 @@ image is ignored, because it names ZooKeeper or the tag latest: set image.regist
 {{- define "zke.spec.storage" -}}
 {{- $persistence := .values.persistence }}
 {{- $class := coalesce .values.global.storageClass $persistence.storageClass .values.global.defaultStorageClass }}
+{{- /* Without persistence, Bitnami's chart uses no class, so no volume was prepared. An existing ensemble keeps its class. */}}
+{{- if and (eq (toString $class) "-") (eq (toString $persistence.enabled) "false") (not (include "zke.hasEmptyClass" .)) }}
+  {{- $class = .values.global.defaultStorageClass | default "" | toString | trimPrefix "-" }}
+{{- end }}
 {{- $storage := dict "size" ($persistence.size | default "8Gi") "storageClassName" $class "selector" $persistence.selector "claimMetadata" (pick $persistence "labels" "annotations") }}
 {{- if eq (toString $persistence.enabled) "false" }}
 persistence.enabled is false, but members need volumes: claims are created, and deleted with the release.
@@ -85,64 +94,17 @@ persistence.enabled is false, but members need volumes: claims are created, and 
 {{- include "zke.compact" $storage }}
 {{- if eq (toString $class) "-" }}{{ $_ := set $storage "storageClassName" "" }}{{ end }}
 {{- $_ := set .spec "storage" $storage }}
+{{- end }}
 
-{{- /* Applications must never find an empty tree under the old names. Helm stops here before it deletes any server. */}}
+{{/* Prints "true" if a ZkEnsemble exists whose claims have no class. In an upgrade without a cluster, one may exist. */}}
+{{- define "zke.hasEmptyClass" -}}
 {{- $namespace := include "zke.namespace" .root }}
-{{- /* The latest backup may not exist, or be older than the present data. */}}
-{{- $namesData := and .own.bootstrap (not ((.own.bootstrap).restore).latest) }}
-{{- $first := print "data-" (include "zke.ensemble" .root) "-0" }}
-{{- $isOurs := dig "metadata" "labels" "zkensemble.dev/name" "" (lookup "v1" "PersistentVolumeClaim" $namespace $first) }}
-{{- $old := $persistence.existingClaim | default (lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" (include "zke.fullname" .root) "-0") | dig "metadata" "name" "") }}
-{{- if and $old (not $isOurs) (or (eq $old $first) (not $namesData)) }}
-  {{- fail (print "the claim " $old " contains data that the new ensemble would not have. Set ensemble.name and ensemble.spec.bootstrap to import it: see \"Bring the data\" in the chart's README. To begin empty, delete the old claims and remove persistence.existingClaim") }}
-{{- end }}
-{{- $fullname := include "zke.fullname" .root }}
-{{- $servers := lookup "apps/v1" "StatefulSet" $namespace $fullname }}
-{{- if and $servers (not (dig "metadata" "labels" "zkensemble.dev/name" "" $servers)) }}
-  {{- if $isOurs }}
-    {{- fail (print "the claim " $first " is from an earlier import, and lacks the later writes to StatefulSet " $fullname ". Delete the claims with the label zkensemble.dev/name=" $isOurs) }}
-  {{- else if not $namesData }}
-    {{- fail (print "the data of StatefulSet " $fullname " would be lost. Save it with `zke export`, and delete the StatefulSet") }}
-  {{- end }}
-{{- end }}
-{{- $served := lookup "v1" "Service" $namespace $fullname | dig "spec" "selector" "zkensemble.dev/name" "" }}
-{{- if and .root.Release.IsUpgrade (not $served) }}
-  {{- /* After a change of the full name, the Service still has the previous name. */}}
-  {{- range (lookup "v1" "Service" $namespace "").items }}
-    {{- if include "zke.isOwn" (list $.root .) }}{{ $served = dig "spec" "selector" "zkensemble.dev/name" $served . }}{{ end }}
-  {{- end }}
-{{- end }}
-{{- if and .root.Release.IsUpgrade (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
-  {{- /* After a failed upgrade, the selector may name a ZkEnsemble that was never created. */}}
-  {{- $owned := list }}
-  {{- range (lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" $namespace "").items }}
-    {{- if and (include "zke.isOwn" (list $.root .)) (not .metadata.deletionTimestamp) }}{{ $owned = append $owned .metadata.name }}{{ end }}
-  {{- end }}
-  {{- if and $owned (not (has $served $owned)) }}{{ $served = first $owned }}{{ end }}
-{{- end }}
-{{- if and $served (ne $served (include "zke.ensemble" .root)) }}
-  {{- if not $namesData }}
-    {{- fail (print "the ZkEnsemble " $served " would be replaced by an empty one. Set ensemble.name to " $served) }}
-  {{- end }}
-  {{- /* `bootstrap` stays in the values after it was used. Only a new `restore` shows that the user wants other data. */}}
-  {{- $live := lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" $namespace $served }}
-  {{- $restore := .own.bootstrap.restore }}
-  {{- $isNewRestore := and $restore (ne (toJson $restore) (dig "spec" "bootstrap" "restore" dict $live | toJson)) }}
-  {{- range dig "status" "conditions" list $live }}
-    {{- if and (eq .type "Initialized") (eq .status "True") (not $isNewRestore) }}
-      {{- fail (print "the ZkEnsemble " $served " would be replaced by one with the older data of ensemble.spec.bootstrap. Set ensemble.name to " $served ", or delete that ZkEnsemble first") }}
-    {{- end }}
-  {{- end }}
-  {{- with and $isNewRestore ($restore.backupRef).name }}
-    {{- if ne (lookup "zkensemble.dev/v1alpha1" "ZkBackup" $namespace (toString .) | dig "status" "phase" "") "Succeeded" }}
-      {{- fail (print "cannot replace the ZkEnsemble " $served ": the ZkBackup " . " does not exist or has not succeeded. Choose one from `kubectl --namespace " $namespace " get zkb`") }}
-    {{- end }}
-  {{- end }}
-  {{- /* Helm cannot take this Service over: the garbage collector would delete it with the old ZkEnsemble. */}}
-  {{- $headless := include "zke.headless" .root }}
-  {{- if and (eq $headless (print $served "-headless")) (lookup "v1" "Service" $namespace $headless) }}
-    {{- fail (print "cannot replace the ZkEnsemble " $served " in one step, because it owns the Service " $headless ", which the release needs. Run `kubectl --namespace " $namespace " delete --ignore-not-found zke/" $served " service/" $headless "`, which stops its members, and then this command again") }}
-  {{- end }}
+{{- if not .usesOperator }}
+{{- else if not (lookup "v1" "Service" $namespace "") }}
+  {{- if .root.Release.IsUpgrade }}true{{ end }}
+{{- else if .root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1" }}
+  {{- $live := lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" $namespace (include "zke.ensemble" .root) }}
+  {{- if eq (dig "spec" "storage" "storageClassName" "unset" $live) "" }}true{{ end }}
 {{- end }}
 {{- end }}
 

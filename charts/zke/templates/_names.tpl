@@ -21,8 +21,25 @@
 {{ .Values.namespaceOverride | default .Release.Namespace }}
 {{- end }}
 
+{{/* Prints "true" unless the chart itself runs the members. */}}
+{{- define "zke.usesOperator" -}}
+{{- $asked := (.Values.ensemble).useOperator }}
+{{- if not (has (toString $asked) (list "true" "false" "<nil>")) }}{{ fail "ensemble.useOperator must be true or false" }}{{ end }}
+{{- if ne (toString $asked) "false" }}true{{ end }}
+{{- end }}
+
 {{- define "zke.selector" -}}
-{{ dict "app.kubernetes.io/name" "zkd" "zkensemble.dev/name" (include "zke.ensemble" .) | toJson }}
+{{- if include "zke.usesOperator" . }}
+  {{- dict "app.kubernetes.io/name" "zkd" "zkensemble.dev/name" (include "zke.ensemble" .) | toJson }}
+{{- else }}
+  {{- dict "zkensemble.dev/without-operator" (include "zke.ensemble" .) | toJson }}
+{{- end }}
+{{- end }}
+
+{{/* The image of zkd, for a pod that the operator does not make. Argument: the translated spec. */}}
+{{- define "zke.image" -}}
+{{- $image := .image | default dict }}
+{{- $image.repository | default "ghcr.io/zkensemble/zkd" }}{{ with $image.digest }}@{{ . }}{{ else }}:{{ $image.tag | default $.version }}{{ end }}
 {{- end }}
 
 {{/* The metadata of an object. Arguments: the root, the name, more annotations. */}}

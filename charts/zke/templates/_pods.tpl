@@ -1,7 +1,9 @@
 {{/* The parts of "zke.translation" for pods. */}}
 {{- define "zke.spec.scheduling" -}}
 {{- $values := .values }}
-{{- include "zke.reselect" (list (include "zke.name" .root) (pick $values "affinity" "topologySpreadConstraints")) }}
+{{- if .usesOperator }}
+  {{- include "zke.reselect" (list (include "zke.name" .root) (pick $values "affinity" "topologySpreadConstraints")) }}
+{{- end }}
 {{- $scheduling := pick $values "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
 {{- if not $values.affinity }}
   {{- if eq (toString $values.podAntiAffinityPreset) "hard" }}{{ $_ := set $scheduling "antiAffinity" "Required" }}{{ end }}
@@ -48,7 +50,9 @@ extraEnvVars: {{ .name }} is ignored, because the chart cannot read its value: u
 {{- end }}
 {{- range $key, $kind := dict "extraEnvVarsCM" "configMapRef" "extraEnvVarsSecret" "secretRef" }}
   {{- with get $values $key }}
+    {{- if $.usesOperator }}
 {{ $key }}: the variables ZOO_… and the options for Java in it, such as JVMFLAGS, are ignored.
+    {{- end }}
     {{- $_ := set $server "envFrom" (append $server.envFrom (dict $kind (dict "name" .))) }}
   {{- end }}
 {{- end }}
@@ -67,12 +71,15 @@ extraEnvVars: {{ .name }} is ignored, because the chart cannot read its value: u
 {{- include "zke.checkVolumes" $pod }}
 
 {{- $labels := merge dict $values.podLabels $values.commonLabels (dict "app.kubernetes.io/instance" .root.Release.Name "app.kubernetes.io/component" "zookeeper") }}
-{{- range $label, $value := pick $labels "app.kubernetes.io/name" "app.kubernetes.io/managed-by" }}
+{{- if .usesOperator }}
+  {{- range $label, $value := pick $labels "app.kubernetes.io/name" "app.kubernetes.io/managed-by" }}
 The label {{ $label }} is not set on pods: the operator needs its own value there.
-  {{- $_ := unset $labels $label }}
+    {{- $_ := unset $labels $label }}
+  {{- end }}
 {{- end }}
-{{- if eq (get $values.podAnnotations "prometheus.io/port" | toString) "9141" }}
-  {{- $_ := set $values.podAnnotations "prometheus.io/port" "8080" }}
+{{- /* Each collector has its own annotation for the port of the metrics, which is 9141 in Bitnami's pods. */}}
+{{- range $key, $port := $values.podAnnotations }}
+  {{- if and (hasSuffix "port" (lower $key)) (eq (toString $port) "9141") }}{{ $_ := set $values.podAnnotations $key "8080" }}{{ end }}
 {{- end }}
 {{- $_ := set .spec "podTemplate" (dict "metadata" (dict "labels" $labels "annotations" $values.podAnnotations) "spec" $pod) }}
 {{- include "zke.compact" .spec.podTemplate.metadata }}

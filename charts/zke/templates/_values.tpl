@@ -57,14 +57,19 @@
 {{- end }}
 
 {{/*
-The spec of the ZkEnsemble and the warnings, as JSON. Each part changes `.spec`, and prints one line for each warning.
+The spec of the ZkEnsemble and the warnings, as JSON. Without the operator, plain/ builds its objects from the same spec.
+Each part changes `.spec`, and prints one line for each warning.
 */}}
 {{- define "zke.translation" -}}
 {{- $table := .Files.Get "files/bitnami.yaml" | fromYaml }}
 {{- $own := (.Values.ensemble).spec | default dict }}
-{{- $context := dict "root" . "values" (include "zke.values" . | fromJson) "table" $table "own" $own "spec" (dict "auth" dict) }}
+{{- $context := dict "root" . "values" (include "zke.values" . | fromJson) "table" $table "own" $own "spec" (dict "auth" dict) "usesOperator" (include "zke.usesOperator" .) }}
 {{- $lines := "" }}
-{{- range list "members" "image" "storage" "server" "auth" "tls" "network" "scheduling" "pods" }}
+{{- $parts := list "members" "image" "storage" "data" "server" "auth" "tls" "network" "scheduling" "pods" }}
+{{- if not $context.usesOperator }}
+  {{- $parts = list "members" "image" "storage" "server" "network" "scheduling" "pods" "plain.features" "plain.data" }}
+{{- end }}
+{{- range $parts }}
   {{- $lines = print $lines (include (print "zke.spec." .) $context) }}
 {{- end }}
 {{- $lines = print $lines (include "zke.unused" (list $table "" .Values)) }}

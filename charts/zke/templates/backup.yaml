@@ -1,5 +1,5 @@
 {{- with .Values.backup }}
-{{- if .enabled }}
+{{- if and .enabled (include "zke.usesOperator" $) }}
 {{- $own := .spec | default dict }}
 {{- $destination := deepCopy (.destination | default dict) }}
 {{- if not (omit (merge dict $destination (($own.template).destination | default dict)) "encryption") }}

@@ -1,6 +1,7 @@
+{{- if include "zke.usesOperator" . }}
 {{- /* `lookup` finds nothing without a cluster, so `helm template` works. */}}
 {{- if and (not (.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1")) (lookup "v1" "ConfigMap" .Release.Namespace "") }}
-  {{- fail "the cluster does not know ZkEnsembles: install the chart zke-operator first" }}
+  {{- fail "the cluster does not know ZkEnsembles: install the chart zke-operator first, or set ensemble.useOperator to false" }}
 {{- end }}
 {{- $translation := include "zke.translation" . | fromJson }}
 {{- /* For Argo CD and others, which do not show NOTES.txt. */}}
@@ -10,3 +11,4 @@ apiVersion: zkensemble.dev/v1alpha1
 kind: ZkEnsemble
 metadata: {{- include "zke.metadata" (list . (include "zke.ensemble" .) $annotations) | nindent 2 }}
 spec: {{- toYaml $translation.spec | nindent 2 }}
+{{- end }}

@@ -1,5 +1,5 @@
 {{- $auth := (include "zke.values" . | fromJson).auth.client }}
-{{- if and ($auth).enabled (not (((.Values.ensemble).spec).auth).usersSecretRef) }}
+{{- if and ($auth).enabled (include "zke.usesOperator" .) (not (((.Values.ensemble).spec).auth).usersSecretRef) }}
 {{- $name := include "zke.fullname" . }}
 {{- $secret := tpl ($auth.existingSecret | default (print $name "-client-auth")) . }}
 {{- $live := lookup "v1" "Secret" (include "zke.namespace" .) $secret }}

@@ -9,7 +9,7 @@
 {{- $ensemble := include "zke.ensemble" . }}
 {{- $_ := set $metadata.labels "zkensemble.dev/ensemble" $ensemble }}
 {{- /* Only the operator has its default registry. It sets the image, and adds its pull secrets to the ensemble's account. */}}
-{{- if not $image.repository }}{{ $_ := set $metadata.labels "zkensemble.dev/image-of" $ensemble }}{{ end }}
+{{- if and (include "zke.usesOperator" .) (not $image.repository) }}{{ $_ := set $metadata.labels "zkensemble.dev/image-of" $ensemble }}{{ end }}
 apiVersion: v1
 kind: Pod
 metadata: {{- toYaml $metadata | nindent 2 }}
@@ -23,7 +23,7 @@ spec:
   {{- end }}
   containers:
   - name: test
-    image: "{{ $image.repository | default "ghcr.io/zkensemble/zkd" }}{{ with $image.digest }}@{{ . }}{{ else }}:{{ $image.tag | default $spec.version }}{{ end }}"
+    image: {{ include "zke.image" $spec | quote }}
     {{- with $image.pullPolicy }}
     imagePullPolicy: {{ . }}
     {{- end }}

@@ -45,6 +45,7 @@ const IGNORED: &[(Stage, &[&str])] = &[
             "e2e::life::old_volumes::a_majority_from_before_a_recovery_serves_nobody_until_it_is_chosen",
             "e2e::life::replace::a_member_whose_node_is_lost_gets_a_volume_on_another_node",
             "e2e::operations::a_node_is_drained_in_the_middle_of_an_update",
+            "e2e::pods::subchart::an_upgrade_a_drain_a_deleted_volume_and_a_reinstall_lose_no_write",
             "e2e::operations::a_killed_operator_continues_its_operation",
             "e2e::ensemble::an_ensemble_serves_and_heals_without_its_operator",
         ],

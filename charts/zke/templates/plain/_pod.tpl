@@ -1,0 +1,110 @@
+{{/* The pod template of the members, as JSON. It follows that of the operator. Arguments: the root, the translated spec. */}}
+{{- define "zke.plain.pod" -}}
+{{- $root := first . }}
+{{- $spec := last . }}
+{{- $selector := dict "matchLabels" (include "zke.selector" $root | fromJson) }}
+{{- $scheduling := $spec.scheduling | default dict }}
+{{- $given := ($spec.podTemplate).spec | default dict }}
+{{- $server := dict }}
+{{- $sidecars := list }}
+{{- range $given.containers }}
+  {{- if eq .name "zkd" }}{{ $server = . }}{{ else }}{{ $sidecars = append $sidecars . }}{{ end }}
+{{- end }}
+{{- $container := include "zke.plain.container" . | fromYaml }}
+{{- range list "env" "ports" "volumeMounts" }}{{ $_ := set $server . (concat (get $container .) (get $server . | default list)) }}{{ end }}
+
+{{- $ids := dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 }}
+{{- $context := include "zke.securityContext" (list $root $ids) | fromJson }}
+{{- /* With SELinux, the pod of a backup can mount the claim of a running member only if it has the same level. */}}
+{{- if $context.runAsUser }}
+  {{- $hash := include "zke.namespace" $root | adler32sum | int64 }}
+  {{- $_ := set $context "seLinuxOptions" (dict "level" (printf "s0:c%d,c%d" (mod $hash 512) (add 512 (mod (div $hash 65536) 512)))) }}
+{{- end }}
+{{- $_ := merge $context (dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault")) }}
+
+{{- $term := dict "labelSelector" $selector "topologyKey" "kubernetes.io/hostname" }}
+{{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
+{{- if eq (toString $scheduling.antiAffinity) "Required" }}{{ $apart = dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term) }}{{ end }}
+{{- $spread := $scheduling.topologySpreadConstraints | default (list (dict "maxSkew" 1 "topologyKey" "topology.kubernetes.io/zone" "whenUnsatisfiable" "ScheduleAnyway")) }}
+{{- range $spread }}{{ $_ := set . "labelSelector" (.labelSelector | default $selector) }}{{ end }}
+
+{{- $pod := pick $scheduling "nodeSelector" "tolerations" "priorityClassName" }}
+{{- $_ := merge $pod (dict "securityContext" $context "affinity" (dict "podAntiAffinity" $apart) "topologySpreadConstraints" $spread "serviceAccountName" (include "zke.ensemble" $root)) }}
+{{- with ($spec.image).pullSecrets }}{{ $_ := set $pod "imagePullSecrets" . }}{{ end }}
+{{- /* zkd could mistake variables that are named after Services for settings. */}}
+{{- $_ := set $pod "enableServiceLinks" false }}
+{{- $_ := set $pod "automountServiceAccountToken" false }}
+{{- $_ := mergeOverwrite $pod $given }}
+{{- $_ := set $pod "containers" (prepend $sidecars (mergeOverwrite $container $server)) }}
+
+{{- $metadata := ($spec.podTemplate).metadata | default dict }}
+{{- $_ := set $metadata "labels" (merge dict $selector.matchLabels ($metadata.labels | default dict) (dict "app.kubernetes.io/name" (include "zke.name" $root))) }}
+{{- with ($spec.inheritedMetadata).annotations }}{{ $_ := set $metadata "annotations" (merge dict ($metadata.annotations | default dict) .) }}{{ end }}
+{{- dict "metadata" $metadata "spec" $pod | toJson }}
+{{- end }}
+
+{{/* The container zkd. Arguments: the root, the translated spec. */}}
+{{- define "zke.plain.container" -}}
+{{- $spec := last . }}
+{{- $resources := deepCopy ($spec.resources | default dict) }}
+{{- range $resource, $amount := dict "cpu" "50m" "memory" "128Mi" }}
+  {{- if not (or (dig "requests" $resource "" $resources) (dig "limits" $resource "" $resources)) }}
+    {{- $_ := merge $resources (dict "requests" (dict $resource $amount)) }}
+  {{- end }}
+{{- end -}}
+name: zkd
+image: {{ include "zke.image" $spec | quote }}
+imagePullPolicy: {{ ($spec.image).pullPolicy | default "IfNotPresent" | quote }}
+command: [zkd]
+env:
+- name: ZOO_MY_ID
+  valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+{{- range $name, $value := include "zke.plain.variables" . | fromJson }}
+- {name: {{ quote $name }}, value: {{ toString $value | replace "$" "$$" | toJson }}}
+{{- end }}
+ports:
+- {name: client, containerPort: 2181}
+- {name: peer, containerPort: 2888}
+- {name: http, containerPort: 8080}
+{{- /* Reading a large log takes time. A member is ready when it has caught up and votes. */}}
+startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300}
+livenessProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 10, timeoutSeconds: 5}
+readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2}
+resources: {{ toJson $resources }}
+securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+volumeMounts:
+- {name: data, mountPath: /data}
+{{- end }}
+
+{{/* The settings of zkd, as a JSON object of variables. Arguments: the root, the translated spec. */}}
+{{- define "zke.plain.variables" -}}
+{{- $spec := last . }}
+{{- $server := $spec.server }}
+{{- $name := include "zke.ensemble" (first .) }}
+{{- $domain := print $name "-headless." (include "zke.namespace" (first .)) ".svc." ($spec.clusterDomain | default "cluster.local") }}
+{{- $servers := list }}
+{{- range until (int $spec.replicas) }}{{ $servers = append $servers (printf "server.%d=%s-%d.%s:2888:3888;2181" . $name . $domain) }}{{ end }}
+{{- /* The NetworkPolicy protects the members' port, whatever addresses the pods have. */}}
+{{- $settings := dict "zke.helmChart" "true" "sslQuorum" "false" "quorumListenOnAllIPs" "true" }}
+{{- with ($server.session).maxTimeout }}{{ $_ := set $settings "maxSessionTimeout" (include "zke.milliseconds" .) }}{{ end }}
+{{- if eq (toString ($spec.auth).enforceAcl) "false" }}{{ $_ := set $settings "skipACL" "yes" }}{{ end }}
+{{- /* Other data is at the root of the volume, where the server looks for it. */}}
+{{- $variables := dict "ZOO_SERVERS" (join " " $servers) "ZOO_STANDALONE_ENABLED" "false" "ZOO_DATA_DIR" "/data/zkd" "ZOO_4LW_COMMANDS_WHITELIST" (join "," $server.fourLetterWords) }}
+{{- with $server.tickTime }}{{ $_ := set $variables "ZOO_TICK_TIME" (include "zke.milliseconds" .) }}{{ end }}
+{{- with $server.limits }}{{ $_ := set $variables "ZOO_MAX_CLIENT_CNXNS" (int .maxClientConnections | toString) }}{{ end }}
+{{- $_ := set $variables "RUST_LOG" (print $server.logging.level ",openraft=error,h2=error,hyper=error,tonic=error,rustls=error") }}
+{{- range $key, $value := mergeOverwrite $settings ($server.extraConfig | default dict) }}
+  {{- $_ := set $variables (regexReplaceAll "[^A-Z0-9]" (upper $key) "_" | print "ZKD_") (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
+{{- toJson $variables }}
+{{- end }}
+
+{{/* Converts a duration such as 1m30s. */}}
+{{- define "zke.milliseconds" -}}
+{{- if not (regexMatch "^([0-9]+([.][0-9]+)?(ms|s|m|h))+$" .) }}{{ fail (print "cannot read the duration " . ": write milliseconds, or a number with ms, s, m or h") }}{{ end }}
+{{- $sum := 0 }}
+{{- range regexFindAll "[0-9.]+[a-z]+" . -1 }}
+  {{- $sum = get (dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000) (regexFind "[a-z]+" .) | mulf (regexFind "[0-9.]+" .) | addf $sum }}
+{{- end }}
+{{- int64 $sum }}
+{{- end }}
