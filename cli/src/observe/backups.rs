@@ -46,7 +46,10 @@ struct Row {
 pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Result<()> {
     let (only_periods, asked) = (asked.periods, &asked.destination);
     let (needs_periods, mut periods) = (only_periods || format == Format::Text, Ok(Vec::new()));
-    let rows: Vec<Row> = match asked.find(place).await? {
+    let destination = asked.find(place).await?;
+    let advice =
+        if destination.is_some() { "" } else { " as ZkBackups: to list pvc://CLAIM or a bucket, name it" };
+    let rows: Vec<Row> = match destination {
         Some(destination) => {
             let listing = destination.list(place, &asked.claim).await?;
             if needs_periods {
@@ -84,7 +87,7 @@ pub async fn run(place: &ConnectOptions, asked: &Backups, format: Format) -> Res
         Vec::new()
     });
     if rows.is_empty() {
-        output::note("found no backups");
+        output::note(&format!("found no backups{advice}"));
     }
     let cells = |row: &Row| {
         let [name, phase, ensemble, zxid, claim, url] =

@@ -44,7 +44,10 @@ impl ArchivedLog {
                 return Err(Exit::Usage
                     .because("outside Kubernetes, name the directory or URL of the backups with --backup"));
             }
-            let managed = Cluster::connect(place).await?.find(place.ensemble.as_deref()).await?;
+            let Some(managed) = place.find(None).await?.managed else {
+                return Err(Exit::Usage
+                    .because("only the operator archives the log, and this ensemble runs without it"));
+            };
             let destination = Destination::stored(log_destination(&managed).await?, bucket)?;
             return Self::at(place, &destination, of.or(Some(managed.full_name()))).await;
         };

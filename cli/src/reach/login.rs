@@ -145,7 +145,7 @@ impl Login {
             return Ok(BTreeMap::new());
         }
         let managed = managed.ok_or_else(|| {
-            Exit::Usage.because("--super and --zk-user need Kubernetes: use --user or --cert")
+            Exit::Usage.because("--super and --zk-user need the operator in Kubernetes: use --user or --cert")
         })?;
         let secret = match &self.zk_user {
             Some(user) => secret_of_user(managed, user).await?,

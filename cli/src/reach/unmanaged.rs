@@ -30,6 +30,12 @@ impl Unmanaged {
             return Err(cluster.several(&all));
         }
         let set = all.pop().ok_or(no_managed)?;
+        if set["spec"]["replicas"] == 0 {
+            let name = name_of(&set);
+            return Err(Exit::Unavailable.because(format!(
+                "{name} is stopped, because its StatefulSet has 0 replicas: set replicaCount back"
+            )));
+        }
         Ok(Self { cluster, name: name_of(&set).to_owned(), set })
     }
 

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 pub use arguments::Arguments;
 pub(crate) use arguments::property;
-pub use check::{Report, check};
+pub use check::{Report, check, check_image};
 pub use zke_config::*;
 pub use zke_wire::{Address, Host, Listen, Role, Server, ServerId};
 

@@ -74,6 +74,7 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     ensure!(tenant.run("zke backups pvc://vault --output json")?.contains(path));
 
     scale(&tenant, 0)?;
+    expect_refusal(tenant.run("zke status"), "is stopped")?;
     tenant.run(&format!("kubectl delete pvc --selector zkensemble.dev/without-operator={NAME}"))?;
     create_claim(&scenario, &format!("data-{NAME}-0"), &json!({"zkensemble.dev/without-operator": NAME}))?;
     run_pod(&tenant, Some(&format!("zkd restore /backup/{path} --data-dir /data/zkd")), Some("vault"))?;

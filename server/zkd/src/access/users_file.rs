@@ -24,7 +24,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<UsersFile, AccessError> {
                 "is the last, and the JSON is not complete: write the whole file, or {} for no users"
             }
             Category::Data => {
-                "has a field that is incomplete, repeated or of the wrong type: passwords need double quotes"
+                "has a field that is misspelled, incomplete, repeated or of the wrong type: superUser needs name, and digest or password; passwords need double quotes"
             }
             Category::Syntax | Category::Io => {
                 "is not valid JSON: check quotes, commas and backslashes, and remove comments"

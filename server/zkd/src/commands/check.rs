@@ -25,8 +25,7 @@ use crate::tls::{StoreError, TlsError};
 
 #[derive(Debug, Clone, Args)]
 pub struct Check {
-    /// The configuration
-    #[arg(required_unless_present = "config")]
+    /// The configuration [default: the variables of the image, such as ZOO_SERVERS]
     file: Option<PathBuf>,
     /// The same as FILE
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
@@ -38,8 +37,18 @@ pub struct Check {
 
 impl Check {
     pub(super) fn run(self) -> ExitCode {
-        let file = self.file.or(self.config).unwrap_or_default();
-        match config::check(&file, &self.properties, &config::variables().collect()) {
+        let variables = config::variables().collect();
+        let checked = match self.file.or(self.config) {
+            Some(file) => Some(config::check(&file, &self.properties, &variables)),
+            None => config::check_image(&self.properties, &variables).map(Ok),
+        };
+        let Some(checked) = checked else {
+            eprintln!(
+                "nothing to check: name a FILE, or set the variables of the image, such as ZOO_DATA_DIR"
+            );
+            return ExitCode::from(2);
+        };
+        match checked {
             Ok(mut report) => {
                 if let Some(config) = report.config.take() {
                     check_files(&config, &mut report);

@@ -9,6 +9,7 @@ use zke_keys::{self as keys, Effect};
 use zke_net::causes::chain;
 use zke_storage::disk::links;
 
+use super::official_image::Variables;
 use super::properties::Property;
 use super::settings::{Origin, Setting, flaw_of_key};
 use super::zoo_cfg::{self, Trusted};
@@ -32,6 +33,8 @@ pub struct Report {
     pub config: Option<Config>,
     /// Whether a server would start from the file.
     pub starts: bool,
+    /// What was checked, for the last line.
+    subject: &'static str,
 }
 
 impl Report {
@@ -135,7 +138,8 @@ pub fn check(
         let setting = secrecy::shown(&property.key, &property.value);
         Line { place: format!("{}:{}", file.display(), property.line), setting, verdict }
     });
-    let mut report = Report { lines: lines.collect(), findings: Vec::new(), config, starts };
+    let mut report =
+        Report { lines: lines.collect(), findings: Vec::new(), config, starts, subject: "this file" };
     // The lines above explain most settings of the files.
     let is_unexplained = |origin: &Origin, text: &str| {
         starts && (!matches!(origin, Origin::Line { .. }) || text.contains(NOT_A_DIGEST))
@@ -145,6 +149,27 @@ pub fn check(
     }
     problem.iter().for_each(|problem| report.refuse(problem));
     Ok(report)
+}
+
+/// Checks the variables of the image, as a start without `--config` reads them. Returns `None` if none is set.
+pub fn check_image(properties: &[(String, String)], variables: &BTreeMap<String, String>) -> Option<Report> {
+    let mut settings = new_settings(properties);
+    let read = Variables::of(variables.clone().into_iter())?.config(&mut settings);
+    let mut report = Report {
+        lines: Vec::new(),
+        findings: Vec::new(),
+        config: None,
+        starts: true,
+        subject: "these variables",
+    };
+    match read {
+        Ok(config) => {
+            settings.into_warnings().iter().for_each(|warning| report.warn(warning));
+            report.config = Some(config);
+        }
+        Err(error) => report.refuse(&chain(&error)),
+    }
+    Some(report)
 }
 
 fn stated(file: &Path, text: &str) -> Vec<(PathBuf, Property)> {
@@ -168,11 +193,13 @@ impl fmt::Display for Report {
             }
         }
         self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
-        let end = match (self.starts, self.findings.is_empty()) {
-            (true, true) => "a server can start with this file",
-            (true, false) => "a server can start with this file, unless a warning above prevents it",
-            (false, _) => "no server can start with this file",
-        };
-        writeln!(f, "{end}")
+        let subject = self.subject;
+        match (self.starts, self.findings.is_empty()) {
+            (true, true) => writeln!(f, "a server can start with {subject}"),
+            (true, false) => {
+                writeln!(f, "a server can start with {subject}, unless a warning above prevents it")
+            }
+            (false, _) => writeln!(f, "no server can start with {subject}"),
+        }
     }
 }

@@ -94,7 +94,7 @@ pub(super) fn check_variables(
         }
         let is_for_server =
             name == SERVER_VARIABLE || lost.iter().any(|key| !begins_with(key, &ONLY_WARNING));
-        let problem = format!("it sets {}, but zkd takes no settings from it", lost.join(", "));
+        let problem = format!("it sets {}, which zkd does not take from there", lost.join(", "));
         if let Some(place) = place.filter(|_| is_for_server) {
             let problem = format!("{problem}: set the same in {place}, or start zkd without this variable");
             return Err(ConfigError::Refused { origin, problem });

@@ -28,6 +28,21 @@ fn check_with(lines: &str, content: Option<&str>, variables: &[(&str, &str)]) ->
 }
 
 #[test]
+fn without_a_file_the_variables_of_the_image_are_checked() {
+    let dir = TempDir::new().unwrap();
+    let place = [("ZOO_DATA_DIR", text(dir.path())), ("ZOO_CONF_DIR", text(dir.path()))];
+    for (variable, code, said) in
+        [("ZOO_HEAP_SIZE", 0, "WARNING: "), ("ZOOKEEPER_SECURE_CLIENT_PORT", 1, "REFUSED: ")]
+    {
+        let output = command(&["check"]).envs(place).env(variable, "2281").output().unwrap();
+        let report = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{report}");
+        assert!(report.lines().any(|line| line.starts_with(said) && line.contains(variable)), "{report}");
+    }
+    assert_eq!(command(&["check"]).output().unwrap().status.code(), Some(2));
+}
+
+#[test]
 fn a_damaged_file_is_refused_and_a_missing_one_causes_a_warning() {
     for lines in [
         JAAS,
