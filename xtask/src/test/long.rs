@@ -39,9 +39,9 @@ pub const STAGES: [Long; 35] = [
         xtask/tests/empty_cluster docs/getting-started/install"),
     long(GitOps, 33, CLUSTER, "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/
         e2e/kubernetes/git-server/ docs/tasks/gitops e2e/tests/restore/flux"),
-    long(Cluster, 15, CLUSTER, "operator/controller/src/runtime e2e/kubernetes/volumes/ e2e/tests/local_cluster
+    long(Cluster, 17, CLUSTER, "operator/controller/src/runtime e2e/kubernetes/volumes/ e2e/tests/local_cluster
         e2e/tests/quickstart e2e/tests/pods/placement e2e/tests/life/limits e2e/tests/life/replace e2e/tests/operations
-        e2e/tests/ensemble"),
+        e2e/tests/ensemble e2e/tests/pods/subchart.rs"),
     // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.
     long(Upgrade, 12, CLUSTER, "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot server/tree/src/state
         server/tree/src/digest server/tree/src/tree server/tree/src/acl server/storage/src/ server/backups/src/archive
@@ -56,9 +56,9 @@ pub const STAGES: [Long; 35] = [
         testing/releases/ e2e/tests/life/release docs/tasks/upgrade"),
     long(OldUpgrade, 16, CLUSTER, "server/tree/src/entries/level server/consensus/src/leadership/apply_level
         operator/controller/src/ensemble/earlier_releases e2e/tests/life/release"),
-    long(Ensembles, 16, CLUSTER, "operator/plan/src/ operator/controller/src/ensemble operator/controller/src/pod
+    long(Ensembles, 18, CLUSTER, "operator/plan/src/ operator/controller/src/ensemble operator/controller/src/pod
         operator/api/tests/refusals/ charts/zke/ examples/compose e2e/tests/operations e2e/tests/ensemble e2e/tests/pods
-        e2e/tests/fields"),
+        e2e/tests/fields docs/tasks/subchart cli/src/operate/backup/by_pod cli/src/reach/unmanaged"),
     long(Tasks, 13, CLUSTER, "operator/controller/src/backup operator/controller/src/schedule operator/controller/src/job
         server/zkd/src/monitoring/metrics cli/src/observe cli/src/reach cli/tests/zke e2e/tests/documents e2e/tests/backup
         e2e/tests/monitoring docs/getting-started/first-ensemble docs/reference/backups docs/reference/cli docs/runbook
