@@ -16,6 +16,13 @@
       <groupId>org.apache.pulsar</groupId>
       <artifactId>pulsar-metadata</artifactId>
       <version>4.0.8</version>
+      <exclusions>
+        <!-- Only the store for etcd needs it. -->
+        <exclusion>
+          <groupId>org.apache.pulsar</groupId>
+          <artifactId>jetcd-core-shaded</artifactId>
+        </exclusion>
+      </exclusions>
     </dependency>
   </dependencies>
 

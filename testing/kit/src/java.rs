@@ -89,6 +89,10 @@ fn sources(project: &Path) -> Result<Vec<(String, Vec<u8>)>> {
     files.into_iter().map(read).collect()
 }
 
+/// Some libraries name other repositories. These settings send such requests to Maven Central too.
+const ONLY_CENTRAL: &str = "<settings><mirrors><mirror><id>only-central</id><mirrorOf>*,!central</mirrorOf>\
+                            <url>https://repo.maven.apache.org/maven2</url></mirror></mirrors></settings>";
+
 /// Runs the build commands of the documentation.
 fn build(folder: &Path, sources: &[(String, Vec<u8>)]) -> Result<()> {
     for (name, text) in sources {
@@ -97,10 +101,12 @@ fn build(folder: &Path, sources: &[(String, Vec<u8>)]) -> Result<()> {
         fs::create_dir_all(parent).with_context(|| format!("create {}", parent.display()))?;
         fs::write(&file, text).with_context(|| format!("write {}", file.display()))?;
     }
+    fs::write(folder.join("central.xml"), ONLY_CENTRAL).context("write the settings of Maven")?;
     // Two concurrent runs of Maven would damage their shared folder of downloaded libraries.
     let _lock = lock(&cache()?.join("maven.lock"))?;
     Program::new("mvn")
         .directory(folder)
+        .args(["--global-settings", "central.xml"])
         .args(["--batch-mode", "--quiet", "compile", "dependency:copy-dependencies"])
         .within(BUILD_LIMIT)
         .run()
