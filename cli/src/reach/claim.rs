@@ -10,8 +10,9 @@ use serde_json::Value;
 use zke_api::{WITHOUT_OPERATOR_LABEL, ZkBackup, ZkEnsemble, safety};
 
 use self::pod::{Models, Task};
+use super::ConnectOptions;
 use super::cluster::{Cluster, Kind, name_of};
-use super::{ConnectOptions, temporary_pod};
+use super::temporary_pod::{self, Fault};
 use crate::exit::Exit;
 
 /// A file or folder on a claim.
@@ -67,8 +68,21 @@ impl ClaimOptions {
         }
         let name = format!("zke-reader-{:08x}", rand::random::<u32>());
         let pod = models(&cluster, place, claim).await?.pod(&name, self, &task)?;
-        let ended = temporary_pod::run(&cluster, &pod, "reading the claim").await;
+        let ended = temporary_pod::run(&cluster, &pod, "reading the claim", advice).await;
         ended.map(|ended| ended.log).with_context(|| format!("cannot use claim {claim}"))
+    }
+}
+
+fn advice(fault: Fault<'_>) -> &'static str {
+    match fault {
+        Fault::Image => ": name another image with --reader-image",
+        Fault::Command(message) if message.contains("Permission denied") => {
+            "; name the user that wrote the files with --reader-user"
+        }
+        Fault::Command(message) if message.contains("Usage:") => {
+            "\nName an image of version 0.3.0 or later with --reader-image"
+        }
+        Fault::Command(_) => "",
     }
 }
 

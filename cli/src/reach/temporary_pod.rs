@@ -23,10 +23,20 @@ pub struct Ended {
     pub message: String,
 }
 
+/// The reason why the command has not succeeded.
+pub enum Fault<'a> {
+    Image,
+    /// The command has failed with this message.
+    Command(&'a str),
+}
+
+/// Returns the text that follows the cause in an error.
+type Advice = fn(Fault<'_>) -> &'static str;
+
 /// `doing` describes the work to the user.
-pub async fn run(cluster: &Cluster, pod: &DynamicObject, doing: &str) -> Result<Ended> {
+pub async fn run(cluster: &Cluster, pod: &DynamicObject, doing: &str, advice: Advice) -> Result<Ended> {
     let name = pod.metadata.name.as_deref().unwrap_or_default();
-    let ended = interruptible(follow(cluster, name, pod, doing)).await;
+    let ended = interruptible(follow(cluster, name, pod, doing, advice)).await;
     if let Err(error) = cluster.delete::<Pod>(name).await
         && !matches!(Exit::of(&error), Exit::NotFound | Exit::Denied if ended.is_err())
     {
@@ -36,7 +46,13 @@ pub async fn run(cluster: &Cluster, pod: &DynamicObject, doing: &str) -> Result<
 }
 
 /// Creates the pod, and waits until it has succeeded.
-async fn follow(cluster: &Cluster, name: &str, pod: &DynamicObject, doing: &str) -> Result<Ended> {
+async fn follow(
+    cluster: &Cluster,
+    name: &str,
+    pod: &DynamicObject,
+    doing: &str,
+    advice: Advice,
+) -> Result<Ended> {
     let (begun, _bar) = (Instant::now(), output::progress(doing, None));
     while let Err(error) = cluster.create::<Pod>(pod).await {
         // A Job may hold the last room in a quota.
@@ -56,9 +72,9 @@ async fn follow(cluster: &Cluster, name: &str, pod: &DynamicObject, doing: &str)
             (Some("Succeeded"), _) => {
                 return Ok(Ended { log: cluster.job_log(&pod).await?, message: cause.to_owned() });
             }
-            (Some("Failed"), _) => return Err(failure(cause)),
+            (Some("Failed"), _) => return Err(failure(cause, advice)),
             (_, Some("ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName")) => {
-                return Err(Exit::Failed.because(format!("{cause}: name another image with --reader-image")));
+                return Err(Exit::Failed.because(format!("{cause}{}", advice(Fault::Image))));
             }
             (Some("Pending"), _) if begun.elapsed() > START_LIMIT => {
                 return Err(Exit::TimedOut
@@ -70,15 +86,9 @@ async fn follow(cluster: &Cluster, name: &str, pod: &DynamicObject, doing: &str)
 }
 
 /// Explains the termination message of the pod.
-fn failure(message: &str) -> anyhow::Error {
+fn failure(message: &str, advice: Advice) -> anyhow::Error {
     let report = Report::parse(message).unwrap_or_else(|| Report::new(Reason::Unknown, message.to_owned()));
     let message = report.message.trim();
-    let advice = if message.contains("Permission denied") {
-        "; name the user that wrote the files with --reader-user"
-    } else if message.contains("Usage:") {
-        "\nName an image of version 0.3.0 or later with --reader-image"
-    } else {
-        ""
-    };
+    let advice = advice(Fault::Command(message));
     Exit::of_reason(Reason::parse(&report.reason)).because(format!("{message}{advice}"))
 }

@@ -46,7 +46,7 @@ pub async fn run(
         .min_by_key(|(pod, leads)| (pod["spec"]["nodeName"] != *node, *leads))
         .ok_or_else(|| Exit::Unavailable.because("no member serves clients: see zke status"))?;
     let pod = pod(ensemble.full_name(), &ensemble.set, member, &destination, name)?;
-    let ended = temporary_pod::run(cluster, &pod, "backing up")
+    let ended = temporary_pod::run(cluster, &pod, "backing up", |_| "")
         .await
         .with_context(|| format!("cannot back up {}", name_of(member)))?;
     let report = Report::parse(&ended.message).context("zkd has reported no result")?;
