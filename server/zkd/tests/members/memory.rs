@@ -52,12 +52,12 @@ fn a_full_memory_refuses_growth_until_a_new_session_deletes_nodes() {
             assert!(metrics.contains(line), "{line} is missing in\n{metrics}");
         }
 
-        let (mut cleaner, _) = Raw::connect(server.address);
-        assert_eq!(cleaner.call(raw::set("/", "longer")), Err(ErrorCode::QuotaExceeded));
+        assert_eq!(client.call(raw::set("/", "longer")), Err(ErrorCode::QuotaExceeded));
         server.wait_logged("a client has reached a limit: the tree is too large", 1).unwrap();
         // A client that leaks ephemeral nodes leaves room for the cleaner's lock, with Curator's parent.
         let leaked = (0..2_000).take_while(|_| client.call(raw::create("/leak-", "", 3)).is_ok()).count();
         assert!((16..1_000).contains(&leaked), "{leaked}");
+        let (mut cleaner, _) = Raw::connect(server.address);
         let (path, acl) = ("/locks".to_owned(), vec![Acl::open()]);
         cleaner.call(Request::CreateContainer { path, data: None, acl, flags: 4 }).unwrap();
         assert_eq!(cleaner.call(raw::create("/locks", "", 0)), Err(ErrorCode::NodeExists));
