@@ -8,9 +8,13 @@ under the old names. Helm stops here before it deletes any server.
 {{- /* The latest backup may not exist, or be older than the present data. */}}
 {{- $namesData := and .own.bootstrap (not ((.own.bootstrap).restore).latest) }}
 {{- $first := print ((.own.storage).claimPrefix | default "data") "-" (include "zke.ensemble" .root) "-0" }}
-{{- $isOurs := dig "metadata" "labels" "zkensemble.dev/name" "" (lookup "v1" "PersistentVolumeClaim" $namespace $first) }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace $first }}
+{{- $isOurs := dig "metadata" "labels" "zkensemble.dev/name" "" $claim }}
 {{- if not $isOurs }}{{ include "zke.refuseChangeToOperator" (list .root $namesData $first) }}{{ end }}
-{{- $old := $persistence.existingClaim | default (lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" (include "zke.fullname" .root) "-0") | dig "metadata" "name" "") }}
+{{- /* Read each claim once: the operator may create it between two reads. */}}
+{{- $usual := print "data-" (include "zke.fullname" .root) "-0" }}
+{{- if ne $usual $first }}{{ $claim = lookup "v1" "PersistentVolumeClaim" $namespace $usual }}{{ end }}
+{{- $old := $persistence.existingClaim | default (dig "metadata" "name" "" $claim) }}
 {{- if and $old (not $isOurs) (or (eq $old $first) (not $namesData)) }}
   {{- fail (print "the claim " $old " contains data that the new ensemble would not have. Set ensemble.name and ensemble.spec.bootstrap to import it: see \"Bring the data\" in the chart's README. To begin empty, delete the old claims and remove persistence.existingClaim") }}
 {{- end }}
