@@ -105,28 +105,37 @@ fn a_changed_or_missing_chunk_is_refused_and_followed_by_a_backup() {
 
 #[test]
 #[ignore = "needs SeaweedFS: cargo xtask test --only stores"]
-fn while_the_store_is_down_writes_continue_and_the_log_is_kept_up_to_its_size_limit() {
+fn while_the_store_is_down_writes_continue_and_a_burst_is_kept_for_the_archiver() {
     let (_turn, store) = (turn(), Store::s3().unwrap());
-    let scene = scene(&store, 1, "snapCount=100\nsnapSizeLimitInKb=4096\n");
+    let mut scene = scene(&store, 1, "snapCount=100\nsnapSizeLimitInKb=4096\n");
     let (proxy, down) = locked(&store);
-    let _archiver = scene.start(scene.archiver(1).env("AWS_ENDPOINT_URL", &proxy.url));
-    let outage = |large_writes| {
-        down.store(true, Ordering::SeqCst);
-        scene.write(1);
-        scene.wait_report("the problem", |report| report.problem_reason == "StoreUnreachable");
-        // Without an archiver, this number of entries would be purged.
+    let start = |scene: &Scene| scene.archiver(1).env("AWS_ENDPOINT_URL", &proxy.url).spawn().map(Running);
+    // Without an archiver, this number of entries is purged, and so are more than two segments of the log.
+    let burst = |scene: &Scene| {
         let tree = scene.write(1_300);
         let (mut client, _) = Raw::connect(scene.server().address);
-        for _ in 0..large_writes {
+        for _ in 0..140 {
             client.call(raw::set("/", &"x".repeat(1_000_000))).unwrap();
         }
-        down.store(false, Ordering::SeqCst);
-        (tree, scene.wait_archived())
+        tree
     };
-    let (kept, report) = outage(10);
+    let archiver = start(&scene).unwrap();
+    scene.wait_archived();
+    down.store(true, Ordering::SeqCst);
+    scene.write(1);
+    scene.wait_report("the problem", |report| report.problem_reason == "StoreUnreachable");
+    let kept = burst(&scene);
+    down.store(false, Ordering::SeqCst);
+    let report = scene.wait_archived();
     assert_eq!(report.gap_from_ms, 0, "{report:?}");
-    // More than two segments of the log.
-    let (lost, report) = outage(140);
+
+    // A restarted member keeps nothing until it hears from an archiver.
+    terminate(archiver);
+    scene.members[0].kill().unwrap();
+    scene.members.start_all().unwrap();
+    let lost = burst(&scene);
+    let _archiver = start(&scene).unwrap();
+    let report = scene.wait_archived();
     assert!(report.gap_from_ms > 0 && report.gap_reason.contains("purged"), "{report:?}");
     scene.expect("latest", &archived(&scene, 5));
     scene.expect(kept.zxid(), &kept);
