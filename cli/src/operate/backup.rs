@@ -9,7 +9,8 @@ use clap::Args;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use zke_api::{ZkBackup, ZkBackupSchedule};
-use zke_backups::is_encrypted;
+use zke_backups::{Service, is_encrypted};
+use zke_report::Report;
 
 use super::{Wait, data_dir, done, ignored, protection, readiness, zkd};
 use crate::common_args::EnsembleName;
@@ -57,8 +58,9 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
         let to =
             location.ok_or_else(|| Exit::Usage.because("name a PersistentVolumeClaim or a URL with --to"))?;
         let destination = asked.bucket.destination(&to)?;
-        expect_secrets(target, asked, &ensemble.cluster, &destination).await?;
-        return by_pod::run(target, ensemble, destination, &name(&ensemble.name), format).await;
+        expect_secrets(target, asked, service, &ensemble.cluster, &destination).await?;
+        let (report, folder) = by_pod::run(target, ensemble, destination, &name(&ensemble.name)).await?;
+        return show(&report, &folder, format);
     }
     let Some(managed) = &target.managed else {
         let socket = data_dir(target.place)?.join("admin.sock");
@@ -69,10 +71,7 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
         let report = zkd("backup", |zkd| {
             zkd.args(["--to", to, "--name", &name("backup"), "--socket"]).arg(socket).envs(environment)
         })?;
-        let artifact = report.artifact.as_ref().context("zkd has reported no archive")?;
-        let (file, mut result) = (Path::new(to).join(&artifact.path).display().to_string(), json!(report));
-        result["file"] = file.as_str().into();
-        if !is_encrypted(&file) {
+        if let Some(artifact) = report.artifact.as_ref().filter(|artifact| !is_encrypted(&artifact.path)) {
             let folder = location.join(&artifact.ensemble_id);
             warn_of_encrypted(
                 target.place,
@@ -80,7 +79,7 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             )
             .await;
         }
-        return done(format, result, &report.message.replacen(&artifact.path, &file, 1));
+        return show(&report, to, format);
     };
     let destination = match &location {
         Some(location) => asked.bucket.destination(location)?,
@@ -88,7 +87,7 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             Exit::Usage.because("no earlier backup is known: name a PersistentVolumeClaim or a URL with --to")
         })?),
     };
-    expect_secrets(target, asked, &managed.cluster, &destination).await?;
+    expect_secrets(target, asked, service, &managed.cluster, &destination).await?;
     warn_of_less_protection(managed, &destination).await;
     let name = name(&managed.name);
     managed
@@ -107,17 +106,25 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
     asked.wait.follow(&name, &output::progress("backing up", None), format, poll).await
 }
 
+/// Prints the report of zkd, with the whole address of the archive below `folder`.
+fn show(report: &Report, folder: &str, format: Format) -> Result<()> {
+    let path = &report.artifact.as_ref().context("zkd has reported no archive")?.path;
+    let (file, mut result) = (Path::new(folder).join(path).display().to_string(), json!(report));
+    result["file"] = file.as_str().into();
+    done(format, result, &report.message.replacen(path, &file, 1))
+}
+
 /// Checks that a pod can read the keys. It would wait for a mistyped Secret until the deadline of the backup.
 async fn expect_secrets(
     target: &Target<'_>,
     asked: &Backup,
+    service: Option<Service>,
     cluster: &Cluster,
     destination: &Value,
 ) -> Result<()> {
     asked.bucket.expect_key_used(destination)?;
-    let is_bucket =
-        asked.to.as_deref().and_then(|to| to.parse::<Address>().ok()).is_some_and(|to| to.url().is_some());
-    let files: &[&str] = if is_bucket { &["store-ca-file", "backup-key-file"] } else { &["backup-key-file"] };
+    let files: &[&str] =
+        if service.is_some() { &["store-ca-file", "backup-key-file"] } else { &["backup-key-file"] };
     ignored::warn(target.place, files, "a Job reads only Secrets: see --ca-secret and --encryption-secret");
     for secret in asked.bucket.settings.secrets() {
         match cluster.expect_exists("", "Secret", secret).await {

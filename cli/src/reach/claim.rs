@@ -66,8 +66,7 @@ impl ClaimOptions {
         {
             return Err(error);
         }
-        let name = format!("zke-reader-{:08x}", rand::random::<u32>());
-        let pod = models(&cluster, place, claim).await?.pod(&name, self, &task)?;
+        let pod = models(&cluster, place, claim).await?.pod(self, &task)?;
         let ended = temporary_pod::run(&cluster, &pod, "reading the claim", advice).await;
         ended.map(|ended| ended.log).with_context(|| format!("cannot use claim {claim}"))
     }

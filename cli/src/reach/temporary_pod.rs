@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DynamicObject;
+use serde_json::{Value, from_value, json};
 use tokio::time::{Instant, sleep};
 use zke_report::{Reason, Report};
 
@@ -15,6 +16,11 @@ use crate::output;
 /// Time limit for the start of the pod. It is enough to wait for a backup, attach a volume and pull an image.
 const START_LIMIT: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(500);
+
+/// The path of a claim with archives in the pod.
+pub const MOUNT: &str = "/backup";
+/// The time limit of the pod, as for the Job of a backup.
+const DEADLINE_S: u32 = 3_600;
 
 /// The output of a pod that has succeeded.
 pub struct Ended {
@@ -32,6 +38,39 @@ pub enum Fault<'a> {
 
 /// Returns the text that follows the cause in an error.
 type Advice = fn(Fault<'_>) -> &'static str;
+
+/// Completes the `spec` of a pod with one container. The pod is deleted with `owner`, which has the kind `owner_kind`.
+/// `asked` overrides the default amounts of CPU and memory. The name gets a random suffix.
+pub fn manifest(
+    name: &str,
+    (owner_kind, owner): (&str, &Value),
+    mut spec: Value,
+    asked: &Value,
+) -> Result<DynamicObject> {
+    let amounts = |cpu: &str, memory: &str| {
+        let defaults = [("cpu".to_owned(), json!(cpu)), ("memory".to_owned(), json!(memory))];
+        Value::from_iter(defaults.into_iter().chain(asked.as_object().cloned().unwrap_or_default()))
+    };
+    let container = &mut spec["containers"][0];
+    container["resources"] = json!({"requests": amounts("50m", "64Mi"), "limits": amounts("1", "256Mi")});
+    container["terminationMessagePolicy"] = json!("FallbackToLogsOnError");
+    spec["restartPolicy"] = json!("Never");
+    spec["activeDeadlineSeconds"] = json!(DEADLINE_S);
+    spec["terminationGracePeriodSeconds"] = json!(1);
+    spec["automountServiceAccountToken"] = json!(false);
+    spec["enableServiceLinks"] = json!(false);
+    let owner = &owner["metadata"];
+    Ok(from_value(json!({
+        "apiVersion": "v1", "kind": "Pod", "spec": spec,
+        "metadata": {
+            "name": format!("{name}-{:08x}", rand::random::<u32>()),
+            "labels": {"app.kubernetes.io/name": name, "sidecar.istio.io/inject": "false"},
+            "annotations": {"linkerd.io/inject": "disabled"},
+            // No ReplicaSet adopts a pod that has a controller.
+            "ownerReferences": [{"apiVersion": "v1", "kind": owner_kind, "name": owner["name"], "uid": owner["uid"], "controller": true}],
+        },
+    }))?)
+}
 
 /// `doing` describes the work to the user.
 pub async fn run(cluster: &Cluster, pod: &DynamicObject, doing: &str, advice: Advice) -> Result<Ended> {

@@ -4,6 +4,7 @@
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
+use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, from_value, json};
 use zke_api::pod_access::{AZURE_IDENTITY_LABEL, needs_azure_identity};
@@ -11,24 +12,19 @@ use zke_api::{Destination, ExtraMetadata};
 use zke_report::Report;
 
 use crate::exit::Exit;
-use crate::operate::done;
-use crate::output::Format;
 use crate::reach::claim::expect_no_member;
 use crate::reach::cluster::name_of;
+use crate::reach::temporary_pod::{self, MOUNT};
 use crate::reach::unmanaged::Unmanaged;
-use crate::reach::{Target, leads, temporary_pod};
+use crate::reach::{Target, leads};
 
-const MOUNT: &str = "/backup";
-/// The time limit of the pod, as for the Job of a ZkBackup.
-const DEADLINE_S: u32 = 3_600;
-
+/// Returns the report of zkd, and the address below which the archive is.
 pub async fn run(
     target: &Target<'_>,
     ensemble: &Unmanaged,
     destination: Value,
     name: &str,
-    format: Format,
-) -> Result<()> {
+) -> Result<(Report, String)> {
     let (cluster, destination): (_, Destination) = (&ensemble.cluster, from_value(destination)?);
     let mut claim = Value::Null;
     if let Some(name) = destination.claim() {
@@ -50,13 +46,11 @@ pub async fn run(
         .await
         .with_context(|| format!("cannot back up {}", name_of(member)))?;
     let report = Report::parse(&ended.message).context("zkd has reported no result")?;
-    let path = &report.artifact.as_ref().context("zkd has reported no archive")?.path;
-    let (file, mut result) = (format!("{}/{path}", destination.address()), json!(report));
-    result["file"] = file.as_str().into();
-    done(format, result, &report.message.replacen(path, &file, 1))
+    Ok((report, destination.address()))
 }
 
-/// Builds the pod. It has the image, the user and the labels of the member, which the namespace is known to admit.
+/// Builds the pod. It has the image and the user of the member, and the labels of the StatefulSet, which the namespace
+/// is known to admit.
 fn pod(
     owner: String,
     set: &Value,
@@ -85,32 +79,20 @@ fn pod(
             "name": "zkd", "image": server["image"], "imagePullPolicy": server["imagePullPolicy"],
             "command": ["zkd", "backup", "--socket", "/data/zkd/admin.sock", "--to", to, format!("--name={name}"), "--report", "/dev/termination-log"],
             "env": variables, "volumeMounts": mounts, "securityContext": server["securityContext"],
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-            "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"cpu": "1", "memory": "256Mi"}},
         }],
         "volumes": volumes, "securityContext": model["securityContext"], "tolerations": model["tolerations"],
         "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [on_node]}}},
         "imagePullSecrets": model["imagePullSecrets"], "serviceAccountName": model["serviceAccountName"],
-        "restartPolicy": "Never", "activeDeadlineSeconds": DEADLINE_S, "terminationGracePeriodSeconds": 1,
-        "automountServiceAccountToken": false, "enableServiceLinks": false,
     }))?;
     destination.give_access(&mut spec);
-    let mut labels = json!({"app.kubernetes.io/name": "zke-backup", "sidecar.istio.io/inject": "false"});
+    let mut pod = temporary_pod::manifest("zke-backup", ("Pod", member), json!(spec), &Value::Null)?;
     if needs_azure_identity(&spec) {
-        labels[AZURE_IDENTITY_LABEL] = "true".into();
+        pod.labels_mut().insert(AZURE_IDENTITY_LABEL.to_owned(), "true".to_owned());
     }
-    let mut pod: DynamicObject = from_value(json!({
-        "apiVersion": "v1", "kind": "Pod", "spec": spec,
-        "metadata": {
-            "name": format!("zke-backup-{:08x}", rand::random::<u32>()), "labels": labels,
-            "annotations": {"linkerd.io/inject": "disabled"},
-            "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": name_of(member), "uid": member["metadata"]["uid"], "controller": true}],
-        },
-    }))?;
-    let template = &set["spec"]["template"]["metadata"];
-    let mut inherited: ExtraMetadata = from_value(json!({"labels": template["labels"]}))?;
-    // With these labels, the Services would select the pod.
-    inherited.labels.retain(|key, _| set["spec"]["selector"]["matchLabels"][key].is_null());
+    // With the labels of the members or with their selector, Services would send clients to the pod.
+    let mut inherited: ExtraMetadata = from_value(json!({"labels": set["metadata"]["labels"]}))?;
+    let selector = &set["spec"]["selector"]["matchLabels"];
+    inherited.labels.retain(|key, _| selector[key].is_null() && key != "app.kubernetes.io/instance");
     inherited.untracked().add_to(&mut pod.metadata);
     Ok(pod)
 }
@@ -122,12 +104,14 @@ mod tests {
     #[test]
     fn the_pod_reaches_a_bucket_from_the_node_of_the_member_and_is_no_member() {
         let labels = json!({"zkensemble.dev/without-operator": "zk", "team": "a"});
-        let set = json!({"spec": {"selector": {"matchLabels": {"zkensemble.dev/without-operator": "zk"}}, "template": {"metadata": {"labels": labels}}}});
+        let template = json!({"metadata": {"labels": {"team": "a", "component": "zookeeper"}}});
+        let set = json!({"metadata": {"labels": labels}, "spec": {"selector": {"matchLabels": {"zkensemble.dev/without-operator": "zk"}}, "template": template}});
         let member = json!({"metadata": {"name": "zk-1", "uid": "u"}, "spec": {"nodeName": "n", "containers": [{"name": "zkd", "image": "own/zkd:1"}]}});
         let bucket = json!({"s3": {"bucket": "b", "credentialsSecretRef": {"name": "keys"}}, "encryption": {"secretRef": {"name": "age"}}});
         let pod = json!(pod("ns/zk".to_owned(), &set, &member, &from_value(bucket).unwrap(), "now").unwrap());
         let labels = &pod["metadata"]["labels"];
-        assert_eq!(json!([labels["team"], labels["zkensemble.dev/without-operator"]]), json!(["a", null]));
+        let seen = ["team", "zkensemble.dev/without-operator", "component"].map(|key| &labels[key]);
+        assert_eq!(json!(seen), json!(["a", null, null]));
         let text = pod["spec"].to_string();
         for part in [
             "\"s3://b\"",

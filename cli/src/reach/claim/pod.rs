@@ -1,4 +1,4 @@
-//! Builds the pod that mounts a claim with archives. Pure.
+//! Builds the pod that mounts a claim with archives.
 //!
 //! It resembles the Jobs of backups, because the rules of the namespace are known to admit those.
 
@@ -9,12 +9,10 @@ use serde_json::{Value, from_value, json};
 use zke_api::{DefaultImage, ENCRYPTION_KEY, ExtraMetadata, share_selinux_level};
 
 use super::{ClaimOptions, OnClaim};
+use crate::reach::temporary_pod::{self, MOUNT};
 
-const MOUNT: &str = "/backup";
 /// The user of members and Jobs, unless the spec has another one.
 const DEFAULT_USER: i64 = 10_001;
-/// The time limit of a Job that reads an archive.
-const DEADLINE_S: u32 = 3_600;
 
 pub struct Task<'a> {
     pub target: &'a OnClaim,
@@ -36,8 +34,8 @@ pub struct Models {
 }
 
 impl Models {
-    pub fn pod(&self, name: &str, asked: &ClaimOptions, task: &Task<'_>) -> Result<DynamicObject> {
-        let (claim, member, spec) = (&self.claim["metadata"], &self.member, self.spec());
+    pub fn pod(&self, asked: &ClaimOptions, task: &Task<'_>) -> Result<DynamicObject> {
+        let (member, spec) = (&self.member, self.spec());
         let path = format!("{MOUNT}/{}", task.target.path);
         let mut variables = vec![json!({"name": "ZKD_BACKUP_VOLUME", "value": MOUNT})];
         // With SELinux, a volume that is itself read-only keeps the label of its writer, and cannot be read.
@@ -49,44 +47,24 @@ impl Models {
             volumes.push(json!({"name": "key", "secret": {"secretName": secret}}));
             mounts.push(json!({"name": "key", "mountPath": "/key", "readOnly": true}));
         }
-        let amounts = |cpu: &str, memory: &str| {
-            let asked = spec["jobResources"].as_object().cloned().unwrap_or_default();
-            Value::from_iter(
-                [("cpu".to_owned(), json!(cpu)), ("memory".to_owned(), json!(memory))]
-                    .into_iter()
-                    .chain(asked),
-            )
-        };
         let command = [task.command, &[path.as_str(), "--report", "/dev/termination-log"]].concat();
         let container = json!({
             "name": "zkd", "image": asked.reader_image.clone().unwrap_or_else(|| self.image()),
             "imagePullPolicy": spec["image"]["pullPolicy"],
             "command": command, "env": variables, "volumeMounts": mounts,
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-            "resources": {"requests": amounts("50m", "64Mi"), "limits": amounts("1", "256Mi")},
             "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
         });
         let placed = |field: &str| first(&[&member[field], &spec["scheduling"][field]]).clone();
         let of_operator = &self.ensemble["status"]["defaultImage"]["pullSecrets"];
-        let mut pod: DynamicObject = from_value(json!({
-            "apiVersion": "v1", "kind": "Pod",
-            "metadata": {
-                "name": name,
-                "labels": {"app.kubernetes.io/name": "zke-reader", "sidecar.istio.io/inject": "false"},
-                "annotations": {"linkerd.io/inject": "disabled"},
-                // No ReplicaSet adopts a pod that has a controller.
-                "ownerReferences": [{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": claim["name"], "uid": claim["uid"], "controller": true}],
-            },
-            "spec": {
-                "containers": [container], "volumes": volumes, "securityContext": self.security_context(asked)?,
-                "nodeSelector": placed("nodeSelector"), "tolerations": placed("tolerations"),
-                "affinity": {"nodeAffinity": member["affinity"]["nodeAffinity"]},
-                "imagePullSecrets": first(&[&member["imagePullSecrets"], &spec["image"]["pullSecrets"], of_operator]),
-                "serviceAccountName": member["serviceAccountName"],
-                "restartPolicy": "Never", "activeDeadlineSeconds": DEADLINE_S, "terminationGracePeriodSeconds": 1,
-                "automountServiceAccountToken": false, "enableServiceLinks": false,
-            },
-        }))?;
+        let pod = json!({
+            "containers": [container], "volumes": volumes, "securityContext": self.security_context(asked)?,
+            "nodeSelector": placed("nodeSelector"), "tolerations": placed("tolerations"),
+            "affinity": {"nodeAffinity": member["affinity"]["nodeAffinity"]},
+            "imagePullSecrets": first(&[&member["imagePullSecrets"], &spec["image"]["pullSecrets"], of_operator]),
+            "serviceAccountName": member["serviceAccountName"],
+        });
+        let owner = ("PersistentVolumeClaim", &self.claim);
+        let mut pod = temporary_pod::manifest("zke-reader", owner, pod, &spec["jobResources"])?;
         ExtraMetadata::inherited_from(&spec).untracked().add_to(&mut pod.metadata);
         Ok(pod)
     }
@@ -161,7 +139,7 @@ mod tests {
                 backup: json!({"status": {"image": format!("own:5000/zkd:{used}"), "jobUser": {"runAsUser": 7}}}),
                 ..Models::default()
             };
-            let pod = json!(models.pod("p", &ClaimOptions::default(), &task).unwrap());
+            let pod = json!(models.pod(&ClaimOptions::default(), &task).unwrap());
             let (container, context) = (&pod["spec"]["containers"][0], &pod["spec"]["securityContext"]);
             assert_eq!(container["image"], format!("own:5000/zkd:{tag}"));
             let seen = [
