@@ -126,7 +126,7 @@ pub(crate) struct LogRoom {
     reclaim: Notify,
     /// The arguments of the last call of [`LogRoom::keep_from`].
     kept: Mutex<(u64, u64)>,
-    /// Whether that time had not passed at the last check. Appends read this without the lock.
+    /// Whether that time had not passed at the last check. It is written under the lock of `kept`; appends read it without.
     is_keeping: AtomicBool,
 }
 
@@ -252,15 +252,18 @@ impl LogRoom {
 
     /// Records that the archiver needs the entries from `index` on. This holds until the boot clock shows `until_ms`.
     pub(crate) fn keep_from(&self, index: u64, until_ms: u64) {
-        *self.kept.lock() = (index, until_ms);
+        let mut kept = self.kept.lock();
+        *kept = (index, until_ms);
         self.is_keeping.store(true, Relaxed);
     }
 
     /// The number of entries up to `last` that are kept for the archiver. They are given up before a write would wait
     /// for their room.
     pub(crate) fn unarchived_entries(&self, last: u64, shares: Shares, now_ms: u64) -> u64 {
-        let (first, until_ms) = *self.kept.lock();
+        let kept = self.kept.lock();
+        let (first, until_ms) = *kept;
         self.is_keeping.store(now_ms < until_ms, Relaxed);
+        drop(kept);
         // An archiver that has not reached its store yet reports the index 0.
         let is_purged = first > 0 && Some(first) <= self.purged_index();
         let entries = (last + 1).saturating_sub(first.max(self.purged_index().unwrap_or(0)));

@@ -28,7 +28,7 @@ struct EncodedNames {
 }
 
 impl<'a> Batch<'a> {
-    /// Measures the reply. Copies no data, and no more than `max_bytes` of names.
+    /// Measures the reply. Copies no data, and encodes lists only while the reply stays within `max_bytes`.
     pub fn measure(reads: &'a Reads<'a>, ops: &'a [ReadOp], max_bytes: usize) -> Self {
         let mut batch = Self { reads, lists: BTreeMap::new(), bytes: 0 };
         for op in ops {
@@ -75,6 +75,7 @@ impl<'a> Batch<'a> {
                 context.count(path, data.as_ref().map_or(0, Bytes::len));
                 MultiResult::Data { data, stat }
             }),
+            // Only a list that cannot be read is missing above.
             ReadOp::GetChildren { .. } => {
                 reads.get_children(path).map(|(children, _)| MultiResult::Children { children })
             }
