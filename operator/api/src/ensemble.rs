@@ -1,5 +1,23 @@
 //! ZkEnsemble: the custom resource that describes an ensemble.
 
+pub(crate) mod auth;
+pub(crate) mod bootstrap;
+pub(crate) mod client_tls;
+pub(crate) mod extra_config;
+pub(crate) mod follow;
+pub(crate) mod image;
+pub(crate) mod inherited;
+pub(crate) mod monitoring;
+pub(crate) mod network_policy;
+pub(crate) mod policy;
+pub mod request;
+pub(crate) mod resources;
+pub(crate) mod server;
+pub(crate) mod services;
+pub(crate) mod status;
+pub(crate) mod storage;
+pub(crate) mod tls;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Toleration, TopologySpreadConstraint};
@@ -7,12 +25,13 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::bootstrap::{choice_is_open, may_name_latest};
-use crate::label::{NOT_THE_OPERATORS, THE_OPERATORS};
-use crate::storage::{METADATA_STAYS, PREFIX_STAYS, SIZE_GROWS};
+use crate::ensemble::bootstrap::{choice_is_open, may_name_latest};
+use crate::ensemble::storage::{METADATA_STAYS, PREFIX_STAYS, SIZE_GROWS};
+use crate::schema::label;
+use crate::schema::label::{NOT_THE_OPERATORS, THE_OPERATORS};
 use crate::{
     Auth, Bootstrap, Image, Monitoring, NetworkPolicy, Quantity, ReplacePolicy, Resources, Server, Services,
-    Storage, Tls, UpdatePolicy, ZkEnsembleStatus, label, resources,
+    Storage, Tls, UpdatePolicy, ZkEnsembleStatus,
 };
 
 /// Compares the first two numbers, because the apply level does not change with the third.

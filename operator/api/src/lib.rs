@@ -5,104 +5,74 @@
 //! (Secrets, live state) and reports it in a condition. Defaults that will never change are in the schema; the operator
 //! resolves the others in memory. This crate makes no calls. Its only decisions are those in [`safety`].
 
-mod archive;
-mod auth;
-mod backup;
-mod bootstrap;
+mod backups;
 pub mod client_error;
-mod client_tls;
 pub mod condition;
-pub mod copy;
-mod crd;
-mod destination;
-mod duration;
 mod ensemble;
-mod extra_config;
-mod follow;
-mod image;
-mod inherited;
-mod label;
-mod latest;
-mod log_archive;
-mod monitoring;
-mod name;
-mod network_policy;
-mod policy;
-mod quantity;
-mod recorded;
 mod recovery;
-mod recovery_point;
-mod reference;
-pub mod request;
-mod resources;
-mod restore;
-pub mod safety;
-mod schedule;
-mod selinux;
-mod server;
-mod services;
-mod status;
-mod storage;
-mod store;
-mod tls;
+mod schema;
 mod user;
 
-pub use archive::{StoredArchive, Unresolved};
-pub use auth::{AccessStatus, Auth, Kerberos, ServiceAccounts, UsersInKey};
-pub use backup::{
+pub use backups::archive::{StoredArchive, Unresolved};
+pub use backups::backup::{
     Artifact, BackupPhase, BackupSource, DeletionPolicy, EnsembleRef, JobUser, ZkBackup, ZkBackupSpec,
     ZkBackupStatus,
 };
-pub use bootstrap::{
-    ArchiveInAzure, ArchiveInGcs, ArchiveInS3, ArchiveOnClaim, Bootstrap, BootstrapRestore, Import, Restore,
-    RestoredImage, ServerClaim,
-};
-pub use client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
-pub use crd::{crds, render};
-pub use destination::{
+pub use backups::destination::{
     AzureDestination, ClaimDestination, Destination, ENCRYPTION_KEY, Encryption, GcsDestination,
     S3Destination, pod_access,
 };
-pub use duration::Duration;
-pub use ensemble::{
-    AntiAffinity, ExtraMetadata, PodDisruptionBudget, Scheduling, Spread, ZkEnsemble, ZkEnsembleSpec,
+pub use backups::latest::{BackedUpEnsemble, ChosenBackup, IfNone, Latest, Origin, OriginSource};
+pub use backups::log_archive::{Chain, Gap, LogArchive, LogStatus, Period, Replayed};
+pub use backups::recorded::RecordedSpec;
+pub use backups::recovery_point::{
+    RebuildCheck, RebuildFinding, RecoveryPoint, RecoverySource, RecoveryState,
 };
-pub use extra_config::is_reserved_key;
-pub use follow::{Follow, FollowLogin, FollowStatus, FollowTls};
-pub use image::{DefaultImage, Image, PullPolicy};
-pub use latest::{BackedUpEnsemble, ChosenBackup, IfNone, Latest, Origin, OriginSource};
-pub use log_archive::{Chain, Gap, LogArchive, LogStatus, Period, Replayed};
-pub use monitoring::{Monitoring, PodMonitor};
-pub use network_policy::NetworkPolicy;
-pub use policy::{
-    MaintenanceWindow, OperatorTemplate, PolicyType, ReplacePolicy, SnapshotBefore, UpdatePolicy,
-};
-pub use quantity::Quantity;
-pub use recorded::RecordedSpec;
-pub use recovery::{
-    Candidate, LogEnd, Recovered, RecoveryPhase, ZkRecovery, ZkRecoverySpec, ZkRecoveryStatus,
-};
-pub use recovery_point::{RebuildCheck, RebuildFinding, RecoveryPoint, RecoverySource, RecoveryState};
-pub use reference::reference;
-pub use resources::Resources;
-pub use restore::{
+pub use backups::restore::{
     CheckedArchive, RestorePhase, RestoreRecord, RestoredSubtree, Restoring, SafetyBackup, ZkRestore,
     ZkRestoreSpec, ZkRestoreStatus,
 };
-pub use schedule::{
+pub use backups::schedule::{
     ActiveBackup, BackupRetention, BackupTemplate, FoundBackups, RetentionRule, Survey, Verification, Verify,
     ZkBackupSchedule, ZkBackupScheduleSpec, ZkBackupScheduleStatus,
 };
-pub use selinux::share_selinux_level;
-pub use server::{Console, FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};
-pub use services::{ClientService, ClientServiceType, ExternalEndpoint, Services, TrafficPolicy};
-pub use status::{
+pub use backups::selinux::share_selinux_level;
+pub use backups::store::{AzureStore, GcsStore, S3Store, STORE_CA_KEY, StoreAccess, virtual_host};
+pub use backups::{copy, safety};
+pub use ensemble::auth::{AccessStatus, Auth, Kerberos, ServiceAccounts, UsersInKey};
+pub use ensemble::bootstrap::{
+    ArchiveInAzure, ArchiveInGcs, ArchiveInS3, ArchiveOnClaim, Bootstrap, BootstrapRestore, Import, Restore,
+    RestoredImage, ServerClaim,
+};
+pub use ensemble::client_tls::{CertManager, ClientTls, IssuerRef, TlsMode};
+pub use ensemble::extra_config::is_reserved_key;
+pub use ensemble::follow::{Follow, FollowLogin, FollowStatus, FollowTls};
+pub use ensemble::image::{DefaultImage, Image, PullPolicy};
+pub use ensemble::monitoring::{Monitoring, PodMonitor};
+pub use ensemble::network_policy::NetworkPolicy;
+pub use ensemble::policy::{
+    MaintenanceWindow, OperatorTemplate, PolicyType, ReplacePolicy, SnapshotBefore, UpdatePolicy,
+};
+pub use ensemble::request;
+pub use ensemble::resources::Resources;
+pub use ensemble::server::{Console, FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};
+pub use ensemble::services::{ClientService, ClientServiceType, ExternalEndpoint, Services, TrafficPolicy};
+pub use ensemble::status::{
     Endpoints, Expectation, LastBackup, MemberRole, MemberState, MemberStatus, OperationStatus,
     RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,
 };
-pub use storage::{Retention, RetentionPolicy, Storage};
-pub use store::{AzureStore, GcsStore, S3Store, STORE_CA_KEY, StoreAccess, virtual_host};
-pub use tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
+pub use ensemble::storage::{Retention, RetentionPolicy, Storage};
+pub use ensemble::tls::{CaPhase, InternalTls, InternalTlsStatus, SecretRef, Tls, TlsStatus};
+pub use ensemble::{
+    AntiAffinity, ExtraMetadata, PodDisruptionBudget, Scheduling, Spread, ZkEnsemble, ZkEnsembleSpec,
+};
+pub use recovery::{
+    Candidate, LogEnd, Recovered, RecoveryPhase, ZkRecovery, ZkRecoverySpec, ZkRecoveryStatus,
+};
+pub use schema::crd::{crds, render};
+pub use schema::duration::Duration;
+pub use schema::quantity::Quantity;
+pub use schema::reference::reference;
 pub use user::{Authentication, PasswordRef, ZkUser, ZkUserSpec, ZkUserStatus};
 
 /// The API group of every kind.

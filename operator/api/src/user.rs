@@ -5,7 +5,8 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{EnsembleRef, name};
+use crate::EnsembleRef;
+use crate::schema::name;
 
 /// A user of an ensemble. Its certificate or password is written to a Secret, and is revoked when the ZkUser is
 /// deleted.

@@ -83,10 +83,10 @@ pub const STAGES: [Long; 35] = [
     long(TakeOver, 25, CLUSTER, "server/zookeeper-peer/ server/zookeeper-files/src/directory/tail server/wire/src/transaction
         server/tree/src/entries/follow server/tree/src/state/follow server/zkd/src/monitoring/metrics/follow
         server/consensus/src/handle/follow server/admin/src/follow server/zkd/src/follow server/zkd/src/ports/client_ports
-        server/config/src/follow server/zkd/src/commands/tail operator/api/src/follow operator/controller/src/pod/follow
+        server/config/src/follow server/zkd/src/commands/tail operator/api/src/ensemble/follow operator/controller/src/pod/follow
         operator/controller/src/ensemble/status/follow cli/src/operate/take_over cli/tests/take_over docs/tasks/take-over"),
     long(Pravega, 14, CLUSTER, "operator/controller/src/pravega e2e/tests/pravega e2e/solr/ docs/tasks/pravega"),
-    long(Kerberos, 16, CLUSTER, "operator/api/src/auth server/front/src/auth/sasl
+    long(Kerberos, 16, CLUSTER, "operator/api/src/ensemble/auth server/front/src/auth/sasl
         server/front/src/connection/credentials server/zkd/src/access server/config/src/kerberos
         server/front/src/auth/kerberos operator/controller/src/pod/kerberos xtask/src/image/kerberos e2e/tests/kerberos
         e2e/kafka/ docs/tasks/kerberos"),

@@ -4,7 +4,8 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{SecretRef, name};
+use crate::SecretRef;
+use crate::schema::name;
 
 /// The key in the Secret of `caSecretRef`.
 pub const STORE_CA_KEY: &str = "ca.crt";

@@ -8,7 +8,9 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AzureStore, GcsStore, S3Store, SecretRef, StoreAccess, name, store};
+use crate::backups::store;
+use crate::schema::name;
+use crate::{AzureStore, GcsStore, S3Store, SecretRef, StoreAccess};
 
 /// The key in the Secret of `encryption.secretRef`.
 pub const ENCRYPTION_KEY: &str = "key.txt";

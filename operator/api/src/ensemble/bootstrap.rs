@@ -5,7 +5,9 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{AzureStore, Encryption, Follow, GcsStore, Image, Latest, S3Store, log_archive, name, store};
+use crate::backups::{log_archive, store};
+use crate::schema::name;
+use crate::{AzureStore, Encryption, Follow, GcsStore, Image, Latest, S3Store};
 
 /// Initial data of a new ensemble. It never overwrites volumes that were retained from an earlier ensemble.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]

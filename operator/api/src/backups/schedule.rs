@@ -5,10 +5,10 @@ use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::backup::deadline_seconds;
+use crate::backups::backup::deadline_seconds;
+use crate::schema::duration;
 use crate::{
     BackupSource, DeletionPolicy, Destination, Duration, EnsembleRef, LogArchive, LogStatus, RetentionPolicy,
-    duration,
 };
 
 pub(crate) const CRON: &str =

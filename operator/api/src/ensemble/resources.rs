@@ -9,7 +9,8 @@ use kube::KubeSchema;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use crate::{Quantity, ZkEnsembleSpec, quantity};
+use crate::schema::quantity;
+use crate::{Quantity, ZkEnsembleSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]

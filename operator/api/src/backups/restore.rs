@@ -5,9 +5,11 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::bootstrap::backup_name_rule;
+use crate::backups::log_archive;
+use crate::ensemble::bootstrap::backup_name_rule;
 use crate::recovery::min_wait;
-use crate::{Destination, Duration, EnsembleRef, Replayed, Restore, StoredArchive, log_archive, name};
+use crate::schema::name;
+use crate::{Destination, Duration, EnsembleRef, Replayed, Restore, StoredArchive};
 
 /// Replaces the data of an existing ensemble with a backup, or puts one subtree back. It runs once.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]

@@ -5,7 +5,8 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{ExtraMetadata, Quantity, quantity};
+use crate::schema::quantity;
+use crate::{ExtraMetadata, Quantity};
 
 /// A rule that applies after the first voter of the ensemble was chosen. It belongs to the whole object, because it
 /// depends on the status.

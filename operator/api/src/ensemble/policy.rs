@@ -4,8 +4,9 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::schedule::{CRON, IS_CRON, time_zone};
-use crate::{Destination, Duration, duration};
+use crate::backups::schedule::{CRON, IS_CRON, time_zone};
+use crate::schema::duration;
+use crate::{Destination, Duration};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

@@ -6,7 +6,9 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Duration, Quantity, duration, extra_config, quantity};
+use crate::ensemble::extra_config;
+use crate::schema::{duration, quantity};
+use crate::{Duration, Quantity};
 
 /// Settings of the servers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]

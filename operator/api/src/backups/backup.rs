@@ -7,7 +7,8 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Destination, Quantity, name};
+use crate::schema::name;
+use crate::{Destination, Quantity};
 
 /// A consistent snapshot of an ensemble, written to a claim or a bucket and read back.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]

@@ -4,7 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Destination, StoredArchive, ZkEnsembleStatus, name};
+use crate::schema::name;
+use crate::{Destination, StoredArchive, ZkEnsembleStatus};
 
 /// The newest backup at a destination, except safety backups. Existing volumes with data are used instead. This field
 /// can be added to or changed in a running ensemble, where it touches no data.

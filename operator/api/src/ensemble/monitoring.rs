@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{Duration, duration, label};
+use crate::Duration;
+use crate::schema::{duration, label};
 
 /// Settings for scraping the members with Prometheus. A change does not restart the members.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
