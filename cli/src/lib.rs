@@ -1,11 +1,13 @@
 //! `zke`: the command line for people who run and use ensembles. See `docs/reference/cli.md`.
 //!
-//! `reach` finds the members and connects to them. The commands are in `observe`, which changes nothing, in `znodes`,
+//! `reach` finds the members and connects to them, and `backups` finds archives.
+//! The commands are in `observe`, which changes nothing, in `znodes`,
 //! which is an ordinary client, and in `operate`. In Kubernetes, members are changed through custom resources, with
 //! the rights of the kubeconfig. Only the steps of a take-over use a forwarded port.
 //! The certificates of the operator and of the members are never read.
 
 mod args;
+mod backups;
 mod common_args;
 mod exit;
 mod observe;
@@ -23,7 +25,7 @@ use clap::CommandFactory as _;
 
 use args::{Command, CommandLine};
 use exit::Exit;
-use observe::{backups, console, report, sessions, status, top};
+use observe::{console, report, sessions, status, top};
 use operate::pause::{self, DesiredState};
 use operate::{backup, balance, leader, prune, recover, restart, restore, take_over};
 
@@ -60,7 +62,7 @@ async fn run(CommandLine { command, mut place, format }: CommandLine) -> Result<
         Command::Console(asked) => console::run(&target(&asked.named).await?, &asked, format).await,
         Command::Znodes(command) => znodes::run(&place, command, format).await,
         Command::Backup(asked) => backup::run(&target(&asked.named).await?, &asked, format).await,
-        Command::Backups(asked) => backups::run(&place, &asked, format).await,
+        Command::Backups(asked) => observe::backups::run(&place, &asked, format).await,
         Command::Restore(asked) => restore::run(&place, *asked, format).await,
         Command::Prune(asked) => prune::run(&place, &asked, format).await,
         Command::MoveLeader(asked) => leader::run(&target(&asked.named).await?, &asked, format).await,

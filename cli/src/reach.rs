@@ -1,12 +1,7 @@
 //! Finds the ensemble that the arguments name, and queries its members.
 
-pub mod archive;
-pub mod bucket;
-pub mod claim;
 pub mod cluster;
 mod credential_plugin;
-pub mod destination;
-pub mod log;
 pub mod login;
 pub mod member;
 mod proxy;

@@ -10,12 +10,13 @@ use serde_json::Value;
 use zke_api::{LOST_WRITES_ANNOTATION, RESTORE_LABEL, ZkBackup};
 use zke_backups::{FlawKind, Listed, Purpose, is_encrypted};
 
+use crate::backups::address::Address;
+use crate::backups::archive::stored;
+use crate::backups::destination::DestinationOptions;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format, PLAIN, cell, table};
 use crate::reach::ConnectOptions;
-use crate::reach::archive::stored;
 use crate::reach::cluster::{Cluster, name_of};
-use crate::reach::destination::{Address, DestinationOptions};
 
 #[derive(Args)]
 pub struct Backups {

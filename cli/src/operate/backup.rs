@@ -13,13 +13,14 @@ use zke_backups::{Service, is_encrypted};
 use zke_report::Report;
 
 use super::{Wait, data_dir, done, ignored, protection, readiness, zkd};
+use crate::backups::address::Address;
+use crate::backups::bucket::BucketOptions;
+use crate::backups::claim::ClaimOptions;
+use crate::backups::destination::Destination;
 use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{self, Format};
-use crate::reach::bucket::BucketOptions;
-use crate::reach::claim::ClaimOptions;
 use crate::reach::cluster::{Cluster, Managed};
-use crate::reach::destination::{Address, Destination};
 use crate::reach::{ConnectOptions, Target};
 
 #[derive(Args)]

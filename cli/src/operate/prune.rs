@@ -11,12 +11,14 @@ use zke_backups::log::{Pruning, prune_log};
 use zke_backups::{Fate, Location, Retention, delete_each};
 
 use super::zkd;
+use crate::backups::address::Address;
+use crate::backups::archive::stored;
+use crate::backups::blocking;
+use crate::backups::destination::{Destination, DestinationOptions};
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format, PLAIN, cell, counted, table};
 use crate::reach::ConnectOptions;
-use crate::reach::archive::{blocking, stored};
 use crate::reach::cluster::{Cluster, Effect, name_of};
-use crate::reach::destination::{Address, Destination, DestinationOptions};
 
 /// The number of paths for one run of `zkd`. They fit on a command line, and into the spec of a pod.
 const PATHS_AT_A_TIME: usize = 1_000;

@@ -22,13 +22,13 @@ use zke_backups::Moment;
 
 use self::origin::{Origin, Scheduled};
 use super::{Wait, data_dir, done, protection, zkd};
+use crate::backups::address::Address;
+use crate::backups::bucket::BucketOptions;
+use crate::backups::claim::ClaimOptions;
 use crate::common_args::moment;
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::ConnectOptions;
-use crate::reach::bucket::BucketOptions;
-use crate::reach::claim::ClaimOptions;
-use crate::reach::destination::Address;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("choice").args(["latest", "until"]).multiple(true))]

@@ -21,12 +21,12 @@ use self::change::{Change, HEAD, Recorder};
 use self::command::USUAL_CONFIG;
 use self::deletions::{Deleted, Deletions, Largest};
 use super::path;
+use crate::backups::bucket::BucketOptions;
+use crate::backups::log::ArchivedLog;
 use crate::common_args::{moment, since};
 use crate::exit::Exit;
 use crate::output::{self, BOLD, Format, counted, paint, printable};
 use crate::reach::ConnectOptions;
-use crate::reach::bucket::BucketOptions;
-use crate::reach::log::ArchivedLog;
 
 #[derive(Args)]
 pub struct History {

@@ -11,11 +11,12 @@ use zke_wire::path::{name, parent};
 use zke_wire::{ErrorCode, Request, Response};
 
 use super::below;
+use crate::backups::archive::Located;
+use crate::backups::blocking;
+use crate::backups::bucket::BucketOptions;
+use crate::backups::log::ArchivedLog;
 use crate::output;
 use crate::reach::ConnectOptions;
-use crate::reach::archive::{Located, blocking};
-use crate::reach::bucket::BucketOptions;
-use crate::reach::log::ArchivedLog;
 use crate::reach::session::Answer;
 
 const READ_BYTES: usize = 256 << 10;

@@ -8,10 +8,10 @@ use zke_wire::Request;
 
 use super::saved::{Part, SavedTree};
 use super::{in_session, wrong_answer};
+use crate::backups::bucket::BucketOptions;
+use crate::backups::log::ArchivedLog;
 use crate::common_args::moment;
 use crate::reach::ConnectOptions;
-use crate::reach::bucket::BucketOptions;
-use crate::reach::log::ArchivedLog;
 use crate::reach::session::{Answer, Session};
 
 /// A tree that answers read requests.

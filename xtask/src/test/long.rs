@@ -60,7 +60,7 @@ pub const STAGES: [Long; 35] = [
         operator/api/tests/refusals/ charts/zke/ examples/compose e2e/tests/operations e2e/tests/ensemble e2e/tests/pods
         e2e/tests/fields docs/tasks/subchart cli/src/operate/backup/by_pod cli/src/reach/unmanaged"),
     long(Tasks, 13, CLUSTER, "operator/controller/src/backup operator/controller/src/schedule operator/controller/src/job
-        server/zkd/src/monitoring/metrics cli/src/observe cli/src/reach cli/tests/zke e2e/tests/documents e2e/tests/backup
+        server/zkd/src/monitoring/metrics cli/src/observe cli/src/reach cli/src/backups cli/tests/zke e2e/tests/documents e2e/tests/backup
         e2e/tests/monitoring docs/getting-started/first-ensemble docs/reference/backups docs/reference/cli docs/runbook
         docs/tasks/back-up docs/tasks/certificates docs/tasks/check-backups docs/tasks/delete docs/tasks/hibernate
         docs/tasks/monitor docs/tasks/operator docs/tasks/restarts docs/tasks/restore-new docs/tasks/revert docs/tasks/scale

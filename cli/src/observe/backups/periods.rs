@@ -7,11 +7,12 @@ use zke_api::ZkBackupSchedule;
 use zke_backups::log::{Period, list_periods};
 use zke_backups::{Listed, Moment, is_archive};
 
+use crate::backups::address::Address;
+use crate::backups::blocking;
+use crate::backups::destination::Destination;
 use crate::output::{PLAIN, cell, table};
 use crate::reach::ConnectOptions;
-use crate::reach::archive::blocking;
 use crate::reach::cluster::Cluster;
-use crate::reach::destination::{Address, Destination};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

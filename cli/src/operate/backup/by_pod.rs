@@ -11,8 +11,8 @@ use zke_api::pod_access::{AZURE_IDENTITY_LABEL, needs_azure_identity};
 use zke_api::{Destination, ExtraMetadata};
 use zke_report::Report;
 
+use crate::backups::claim::expect_no_member;
 use crate::exit::Exit;
-use crate::reach::claim::expect_no_member;
 use crate::reach::cluster::name_of;
 use crate::reach::temporary_pod::{self, MOUNT};
 use crate::reach::unmanaged::Unmanaged;

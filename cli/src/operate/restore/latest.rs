@@ -7,13 +7,13 @@ use jiff::Timestamp;
 use zke_backups::{Listed, is_archive};
 
 use super::Restore;
+use crate::backups::archive::is_object_name;
+use crate::backups::destination::Destination;
 use crate::exit::Exit;
 use crate::operate::backup::usual_destination;
 use crate::output;
 use crate::reach::ConnectOptions;
-use crate::reach::archive::is_object_name;
 use crate::reach::cluster::Cluster;
-use crate::reach::destination::Destination;
 
 /// Makes `asked` name one archive, with its checksum and the settings of its destination.
 pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {

@@ -6,14 +6,16 @@ use zke_api::StoredArchive;
 use zke_backups::{Archive, is_archive};
 
 use super::Restore;
+use crate::backups::address::Address;
+use crate::backups::archive::{is_object_name, stored, succeeded};
+use crate::backups::blocking;
+use crate::backups::bucket::BucketOptions;
+use crate::backups::destination::Destination;
 use crate::exit::{Exit, sentence};
 use crate::operate::{ignored, protection};
 use crate::output;
 use crate::reach::ConnectOptions;
-use crate::reach::archive::{blocking, is_object_name, stored, succeeded};
-use crate::reach::bucket::BucketOptions;
 use crate::reach::cluster::{Cluster, Managed};
-use crate::reach::destination::{Address, Destination};
 
 pub enum Origin {
     /// A ZkBackup.

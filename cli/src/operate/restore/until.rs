@@ -11,14 +11,14 @@ use zke_backups::{Error, Moment, Writer, is_archive};
 
 use super::Restore;
 use super::origin::Scheduled;
+use crate::backups::archive::is_object_name;
+use crate::backups::bucket::BucketSettings;
+use crate::backups::destination::Destination;
+use crate::backups::log::{ArchivedLog, log_destination};
 use crate::exit::{Exit, interruptible};
 use crate::output;
 use crate::reach::ConnectOptions;
-use crate::reach::archive::is_object_name;
-use crate::reach::bucket::BucketSettings;
 use crate::reach::cluster::Cluster;
-use crate::reach::destination::Destination;
-use crate::reach::log::{ArchivedLog, log_destination};
 
 const NO_DESTINATION: &str =
     "no destination is known: name the URL or the directory with the backups and the log";

@@ -11,13 +11,15 @@ use zke_api::ZkBackupSchedule;
 use zke_backups::replay::{Notice, Past, Tree, WAIT_MAX};
 use zke_backups::{Access, Error, Location, Moment};
 
-use super::ConnectOptions;
-use super::archive::{Located, blocking};
+use super::address::Address;
+use super::archive::Located;
 use super::bucket::BucketOptions;
-use super::cluster::{Cluster, Managed};
-use super::destination::{Address, Destination};
+use super::destination::Destination;
+use crate::backups::blocking;
 use crate::exit::Exit;
 use crate::output;
+use crate::reach::ConnectOptions;
+use crate::reach::cluster::{Cluster, Managed};
 
 /// The time between two lines of progress, without a terminal.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);

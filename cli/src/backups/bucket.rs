@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use zke_api::{Destination, ENCRYPTION_KEY, STORE_CA_KEY, SecretRef, virtual_host};
 use zke_backups::{Access, Keys, Location, Service, StoreArgs, Url, is_encrypted};
 
-use super::ConnectOptions;
-use super::cluster::{Cluster, secret_values};
-use super::destination::Address;
+use super::address::Address;
 use crate::exit::Exit;
 use crate::output;
+use crate::reach::ConnectOptions;
+use crate::reach::cluster::{Cluster, secret_values};
 
 type Variables = BTreeMap<String, String>;
 

@@ -7,11 +7,11 @@ use serde_json::Value;
 use zke_api::{StoredArchive, ZkBackup};
 use zke_backups::{Access, Location};
 
-use super::ConnectOptions;
+use super::address::Address;
 use super::bucket::BucketOptions;
-use super::cluster::Cluster;
-use super::destination::Address;
 use crate::exit::{Exit, sentence};
+use crate::reach::ConnectOptions;
+use crate::reach::cluster::Cluster;
 
 const COPY_IT: &str = "copy it as docs/tasks/restore-subtree.md shows, and name the copy";
 
@@ -71,9 +71,4 @@ pub async fn succeeded(cluster: &Cluster, name: &str) -> Result<Value> {
 /// Returns the archive of a ZkBackup that has succeeded.
 pub fn stored(backup: &Value) -> Option<StoredArchive> {
     serde_json::from_value::<ZkBackup>(backup.clone()).ok()?.archive()
-}
-
-/// Runs calls of `zke_backups`, which must not run on the thread of the runtime.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await?
 }

@@ -10,10 +10,10 @@ use serde_json::Value;
 use zke_api::{WITHOUT_OPERATOR_LABEL, ZkBackup, ZkEnsemble, safety};
 
 use self::pod::{Models, Task};
-use super::ConnectOptions;
-use super::cluster::{Cluster, Kind, name_of};
-use super::temporary_pod::{self, Fault};
 use crate::exit::Exit;
+use crate::reach::ConnectOptions;
+use crate::reach::cluster::{Cluster, Kind, name_of};
+use crate::reach::temporary_pod::{self, Fault};
 
 /// A file or folder on a claim.
 #[derive(Clone, Debug, PartialEq)]
