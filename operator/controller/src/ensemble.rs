@@ -7,10 +7,10 @@ mod act;
 pub mod build;
 mod claims;
 mod earlier_releases;
+mod initial_data;
 pub mod observe;
 pub mod plan;
 pub mod reconcile;
-mod restore;
 pub mod status;
 
 use std::sync::Arc;

@@ -66,7 +66,7 @@ pub const STAGES: [Long; 35] = [
         docs/tasks/monitor docs/tasks/operator docs/tasks/restarts docs/tasks/restore-new docs/tasks/revert docs/tasks/scale
         docs/tasks/schedule-backups docs/tasks/troubleshoot docs/tasks/update"),
     long(Restores, 12, CLUSTER, "operator/plan/src/restore operator/controller/src/restore operator/controller/src/job
-        operator/controller/src/ensemble/restore cli/src/operate/restore server/backups/ server/zkd/src/admin
+        operator/controller/src/ensemble/initial_data cli/src/operate/restore server/backups/ server/zkd/src/admin
         server/zkd/src/commands/restore server/zkd/src/commands/subtree server/zkd/src/commands/verify e2e/tests/restore
         docs/tasks/restore docs/tasks/buckets docs/tasks/back-up docs/tasks/tls.md"),
     long(Memory, 20, CLUSTER, "server/consensus/src/space server/consensus/src/leadership/growth server/tree/src/state/growth
@@ -75,7 +75,7 @@ pub const STAGES: [Long; 35] = [
     long(AddOns, 20, CLUSTER, "operator/plan/src/replace operator/plan/src/recover operator/plan/src/certificates
         operator/controller/src/access operator/controller/src/certificates operator/controller/src/recovery
         operator/controller/src/user operator/controller/src/ensemble/act/access operator/controller/src/ensemble/act/resize
-        operator/controller/src/ensemble/build/network_policy operator/controller/src/ensemble/restore/import
+        operator/controller/src/ensemble/build/network_policy operator/controller/src/ensemble/initial_data/import
         e2e/kubernetes/cert-manager/ e2e/kubernetes/kube-router/ e2e/kubernetes/resizer/ e2e/tests/life
         e2e/tests/certificates e2e/tests/network e2e/tests/security e2e/tests/import examples/secure docs/tasks/certificates
         docs/tasks/migrate-kubernetes docs/tasks/network-policies docs/tasks/recover docs/tasks/replace-disk.md

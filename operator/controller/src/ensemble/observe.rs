@@ -32,13 +32,13 @@ use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
 use crate::admin::Member;
 use crate::ensemble::claims::retained_prefix;
+use crate::ensemble::initial_data::in_place::InPlace;
+use crate::ensemble::initial_data::{self, Restoration};
 pub use crate::ensemble::observe::backoff::Backoff;
 pub use crate::ensemble::observe::backups::Backups;
 use crate::ensemble::observe::placement::Placement;
 use crate::ensemble::observe::policies::Policies;
 use crate::ensemble::observe::volumes::Volumes;
-use crate::ensemble::restore::in_place::InPlace;
-use crate::ensemble::restore::{self, Restoration};
 use crate::error::Error;
 use crate::kubernetes::warnings::Warnings;
 use crate::kubernetes::{pages, pods};
@@ -139,7 +139,7 @@ impl Observation {
         pods.retain(|_, pod| ensemble.ownership(&pod.metadata, set_uid) == Ownership::Ours);
         let seed = ensemble.status.operation.as_ref().and_then(|operation| operation.seed_member_id.as_ref());
         let seed = seed.and_then(|seed| seed.parse().ok());
-        let target = pods.get(&0).map(|pod| restore::target(pod, claims.get(&0)));
+        let target = pods.get(&0).map(|pod| initial_data::target(pod, claims.get(&0)));
         let backups = backups.of(ensemble);
         let (rebuild, restoration, warnings, (members, answers)) = tokio::join!(
             Box::pin(rebuild::Rebuild::read(client, ensemble, backups.as_deref())),
@@ -149,8 +149,8 @@ impl Observation {
         );
         let restoration = restoration?;
         let chosen = answers.iter().find(|(_, answer)| seed.is_some_and(|seed| seed.0 == answer.member_id));
-        let target =
-            chosen.and_then(|(ordinal, _)| Some(restore::target(pods.get(ordinal)?, claims.get(ordinal))));
+        let target = chosen
+            .and_then(|(ordinal, _)| Some(initial_data::target(pods.get(ordinal)?, claims.get(ordinal))));
         // The leader is asked later, so its view is newer than the result of the safety backup.
         let in_place = Box::pin(InPlace::read(client, ensemble, target)).await?;
         let silent = silences.iter().map(|(ordinal, silence)| (*ordinal, silence.cause.clone())).collect();

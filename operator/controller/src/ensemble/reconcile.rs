@@ -27,12 +27,12 @@ use zke_plan::{OperationKind, Step};
 
 use crate::ensemble::act::Actor;
 use crate::ensemble::build::network_policy::OperatorPods;
+use crate::ensemble::initial_data::restored_image;
 use crate::ensemble::observe::leadership::Leadership;
 use crate::ensemble::observe::{Backups, Observation};
 use crate::ensemble::plan::template::WantedTemplate;
 use crate::ensemble::plan::update_slots::UpdateSlots;
 use crate::ensemble::reconcile::memory::Memory;
-use crate::ensemble::restore::restored_image;
 use crate::ensemble::status::events;
 use crate::error::{Error, catch_panic};
 use crate::kubernetes::events::publish;

@@ -25,7 +25,7 @@ use crate::ensemble::plan::existing_claims;
 use crate::ensemble::plan::template::{Revisions, WantedTemplate, effective_ensemble};
 use crate::ensemble::reconcile::requeue;
 use crate::ensemble::status::{self, StepOutcome};
-use crate::ensemble::{build, restore};
+use crate::ensemble::{build, initial_data};
 use crate::error::Error;
 use crate::kubernetes::events::publish;
 use crate::model::ownership::apply;
@@ -331,7 +331,7 @@ impl Run<'_> {
         let (client, ensemble) = (&self.context.client, &self.ensemble);
         let memory = &self.ensembles.memory;
         if !memory.of(&ensemble.uid, |known| known.is_restore_cleaned_up) {
-            restore::clean_up(client, ensemble).await?;
+            initial_data::clean_up(client, ensemble).await?;
             memory.of(&ensemble.uid, |known| known.is_restore_cleaned_up = ensemble.is_initialized());
         }
         let generation = Some(ensemble.generation);

@@ -6,8 +6,8 @@ use kube::ResourceExt;
 use zke_api::{RestoreRecord, Restoring, ZkEnsembleStatus};
 use zke_plan::{EnsembleId, JobState, Operation, OperationKind, Step};
 
+use crate::ensemble::initial_data::in_place::{InPlace, Request};
 use crate::ensemble::observe::Observation;
-use crate::ensemble::restore::in_place::{InPlace, Request};
 use crate::model::ensemble::{Ensemble, HISTORY_MAX};
 use crate::model::restores::{object_name, token};
 use crate::model::zxid::read_zxid;

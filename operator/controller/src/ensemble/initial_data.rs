@@ -26,8 +26,8 @@ use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
 
 use crate::ensemble::claims::capacity;
-use crate::ensemble::restore::latest::LatestBackup;
-pub use crate::ensemble::restore::source::Source;
+use crate::ensemble::initial_data::latest::LatestBackup;
+pub use crate::ensemble::initial_data::source::Source;
 use crate::error::Error;
 use crate::job::check;
 use crate::job::destination::keys_revision;

@@ -14,7 +14,7 @@ use zke_api::{ChosenBackup, IfNone, Latest};
 use zke_plan::Search;
 use zke_report::{Artifact, Report};
 
-use crate::ensemble::restore::{RETRY_AFTER, has_ended_before, jobs};
+use crate::ensemble::initial_data::{RETRY_AFTER, has_ended_before, jobs};
 use crate::error::Error;
 use crate::job::destination::{keys_revision, missing};
 use crate::job::finding::Finding;

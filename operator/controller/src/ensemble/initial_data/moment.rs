@@ -7,7 +7,7 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::{Client, ResourceExt};
 use zke_api::{ChosenBackup, Replayed, StoredArchive};
 
-use crate::ensemble::restore::{ArchiveLookup, Restoration, is_due_again, jobs, to_check, with_advice};
+use crate::ensemble::initial_data::{ArchiveLookup, Restoration, is_due_again, jobs, to_check, with_advice};
 use crate::error::Error;
 use crate::job::destination::keys_revision;
 use crate::job::outcome::JobFailure;

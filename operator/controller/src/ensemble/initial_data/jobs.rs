@@ -6,7 +6,7 @@ use zke_api::ServerClaim;
 use zke_api::pod_access::mount_read_only;
 use zke_plan::{EnsembleId, MemberId};
 
-use crate::ensemble::restore::{Data, Files};
+use crate::ensemble::initial_data::{Data, Files};
 use crate::job::outline::Outline;
 use crate::job::{self, Mount, REPORT_PATH};
 use crate::model::ensemble::Ensemble;
@@ -109,7 +109,7 @@ pub fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ensemble::restore::tests::on_claim;
+    use crate::ensemble::initial_data::tests::on_claim;
 
     const MANIFEST: &str = r#"
 apiVersion: zkensemble.dev/v1alpha1

@@ -8,8 +8,8 @@ use kube::{Api, Client, ResourceExt};
 use zke_api::{CheckedArchive, Destination, RESTORE_LABEL, RestorePhase, ZkRestore};
 use zke_plan::{EnsembleId, JobState, MemberId, OperationKind, RestoreRequest};
 
-use crate::ensemble::restore::safety_backup::{self, SafetyBackup};
-use crate::ensemble::restore::{
+use crate::ensemble::initial_data::safety_backup::{self, SafetyBackup};
+use crate::ensemble::initial_data::{
     Data, Files, TARGET_ANNOTATION, clean_up, create, explain, is_due_again, is_outdated, jobs, state,
 };
 use crate::error::Error;

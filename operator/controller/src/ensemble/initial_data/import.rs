@@ -13,7 +13,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{Import, ServerClaim};
 
-use crate::ensemble::restore::{ArchiveLookup, Data, Files};
+use crate::ensemble::initial_data::{ArchiveLookup, Data, Files};
 use crate::error::Error;
 use crate::job::claims::is_mounted_read_only;
 use crate::job::outcome::Position;
