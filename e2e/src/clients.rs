@@ -15,7 +15,7 @@ use zke_kit::java::Java;
 use zke_kit::program::{Program, find};
 use zke_kit::python::Python;
 
-use crate::image::Image;
+use crate::image::{Image, shared_libraries};
 
 /// The name of the image in the local cluster.
 pub const IMAGE: &str = "zkensemble.dev/clients:1";
@@ -127,23 +127,4 @@ fn collect(folder: &Path, inside: &Path, files: &mut BTreeMap<PathBuf, PathBuf>)
 
 fn is_binary(file: &Path, interpreter: &Path) -> bool {
     file == interpreter || file.extension().is_some_and(|extension| extension == "so")
-}
-
-/// The shared libraries that the dynamic loader would load for `binaries`, including the loader
-/// itself.
-pub fn shared_libraries<'a>(binaries: impl Iterator<Item = &'a PathBuf>) -> Result<Vec<PathBuf>> {
-    let text =
-        Program::new("ldd").args(binaries).output().context("find the libraries that a program loads")?;
-    // Lines look like `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`. The loader's line has
-    // no arrow.
-    let library = |line: &str| {
-        let line = line.trim();
-        let path = line.split_once(" => ").map_or(line, |(_, path)| path).split(" (0x").next()?;
-        path.starts_with('/').then(|| PathBuf::from(path))
-    };
-    let mut libraries: Vec<_> =
-        text.lines().filter(|line| line.contains(" (0x")).filter_map(library).collect();
-    libraries.sort();
-    libraries.dedup();
-    Ok(libraries)
 }

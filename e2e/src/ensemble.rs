@@ -12,7 +12,7 @@ use zke_check::{Figures, History, Options, Verdict};
 use zke_kit::process::Running;
 use zke_kit::wait::wait_for;
 
-use crate::kubectl::{condition, find_condition};
+use crate::kubectl::{client_address, condition, find_condition};
 use crate::rules::expect_admitted;
 use crate::scenario::Scenario;
 
@@ -298,12 +298,6 @@ impl Writer<'_> {
     fn acknowledged(&self) -> usize {
         fs::read(&self.journal).map_or(0, |text| text.iter().filter(|byte| **byte == b'\n').count())
     }
-}
-
-/// The address of a client Service. It stays the same when pods change.
-pub fn client_address(service: &Value) -> Result<String> {
-    let address = service["spec"]["clusterIP"].as_str().context("the client Service has no address")?;
-    Ok(format!("{address}:2181"))
 }
 
 /// Runs all checks on the histories and the final state. Returns a summary, and the longest time

@@ -1,35 +1,16 @@
-//! A real Kubernetes on this machine, and the tools for the end-to-end tests on it.
-//!
-//! It has three nodes with the real API server, scheduler, controllers, kubelets, containerd and runc, real volumes and
-//! real Helm. There are no virtual machines and no Docker. All processes are children of one process with its own
-//! network, mount and process namespaces. When that process ends, the whole cluster ends.
-//!
-//! [`cluster::Cluster::down`] removes everything, however the cluster ended. The cluster never
-//! listens on an address that other machines can reach, and this crate never changes a cluster that
-//! it did not start.
+//! The scenarios of the end-to-end tests: namespaces, ensembles and clients on the local Kubernetes of `zke_cluster`.
 
 pub mod api_proxy;
 pub mod backups;
 pub mod cert_manager;
-pub mod cgroup;
 pub mod clients;
-pub mod cluster;
-pub mod control_plane;
 pub mod document;
 pub mod ensemble;
 pub mod firewall;
-pub mod go;
-pub mod host_link;
-pub mod image;
-pub mod inside;
-pub mod kubectl;
-pub mod network;
-pub mod node;
 pub mod old_servers;
-pub mod packages;
-pub mod pki;
-pub mod preflight;
 pub mod rules;
 pub mod scenario;
-pub mod supervisor;
-pub mod upstream;
+
+pub use zke_cluster::{
+    cgroup, cluster, go, host_link, image, inside, kubectl, network, node, packages, pki, preflight, upstream,
+};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::clients::PYTHON;
-use zke_e2e::ensemble::client_address;
+use zke_e2e::kubectl::client_address;
 use zke_e2e::network::NODES;
 use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_kit::wait::wait_for;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use zke_e2e::image::{Archive, Image};
+use zke_cluster::image::{Archive, Image};
 use zke_kit::checkout::Checkout;
 use zke_kit::progress::Progress;
 

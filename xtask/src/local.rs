@@ -4,9 +4,9 @@ use std::fs;
 use std::io::ErrorKind;
 
 use anyhow::{Context, Result, ensure};
-use zke_e2e::cluster::Cluster;
-use zke_e2e::inside::Machine;
-use zke_e2e::{go, packages, preflight, upstream};
+use zke_cluster::cluster::Cluster;
+use zke_cluster::inside::Machine;
+use zke_cluster::{go, packages, preflight, upstream};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::find;
 use zke_kit::progress::Progress;

@@ -108,9 +108,9 @@ fn run() -> Result<()> {
     // The first process of the cluster is this program, started in separate namespaces.
     let words: Vec<_> = std::env::args_os().collect();
     if let [_, inside, state] = words.as_slice()
-        && inside == OsStr::new(zke_e2e::cluster::INSIDE)
+        && inside == OsStr::new(zke_cluster::cluster::INSIDE)
     {
-        return zke_e2e::inside::main(Path::new(state));
+        return zke_cluster::inside::main(Path::new(state));
     }
     let checkout = Checkout::find()?;
     let progress = Progress::default();

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
-use zke_e2e::image::{Archive, Image};
-use zke_e2e::upstream;
+use zke_cluster::image::{Archive, Image};
+use zke_cluster::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::document::section;
 use zke_kit::packages::install_programs;

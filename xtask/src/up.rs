@@ -10,9 +10,10 @@ use std::thread;
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use zke_e2e::cluster::Cluster;
-use zke_e2e::ensemble::client_address;
-use zke_e2e::{clients, go, preflight, upstream};
+use zke_cluster::cluster::Cluster;
+use zke_cluster::kubectl::client_address;
+use zke_cluster::{go, preflight, upstream};
+use zke_e2e::clients;
 use zke_kit::checkout::{Checkout, key};
 use zke_kit::progress::{Progress, Step};
 use zke_kit::python::Python;

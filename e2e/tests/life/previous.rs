@@ -3,8 +3,8 @@
 use std::fs;
 
 use anyhow::Result;
-use zke_e2e::clients::shared_libraries;
 use zke_e2e::image::Image;
+use zke_e2e::image::shared_libraries;
 use zke_e2e::scenario::Scenario;
 use zke_kit::build;
 use zke_kit::program::Program;

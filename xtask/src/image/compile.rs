@@ -57,7 +57,7 @@ pub enum Architecture {
 
 impl Architecture {
     pub fn here() -> Result<Self> {
-        Self::from_str(zke_e2e::image::architecture()?, false).map_err(Error::msg)
+        Self::from_str(zke_cluster::image::architecture()?, false).map_err(Error::msg)
     }
 
     /// Reads the field `e_machine` from the ELF header of a program.

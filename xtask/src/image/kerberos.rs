@@ -4,8 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use zke_e2e::clients::shared_libraries;
-use zke_e2e::image::Image;
+use zke_cluster::image::{Image, shared_libraries};
 use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::packages::install_programs;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use zke_e2e::upstream;
+use zke_cluster::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use zke_e2e::upstream;
+use zke_cluster::upstream;
 use zke_kit::checkout::Checkout;
 use zke_kit::packages::install_programs;
 use zke_kit::program::Program;

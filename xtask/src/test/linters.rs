@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use zke_e2e::go;
+use zke_cluster::go;
 use zke_kit::checkout::Checkout;
 use zke_kit::conda::Package;
 use zke_kit::java::Java;

@@ -21,7 +21,7 @@ const fn long(stage: Stage, minutes: u32, uses: &'static str, subject: &'static 
 const COMMON: &str = ".cargo/ Cargo. rust-toolchain testing/kit/";
 const SERVER: &str = "server/ client/ testing/client/";
 const CLUSTER: &str =
-    "operator/ crds/ charts/ e2e/src/ e2e/clients/ e2e/kubernetes/ examples/ cli/src/ server/
+    "operator/ crds/ charts/ e2e/src/ e2e/cluster/ e2e/clients/ e2e/kubernetes/ examples/ cli/src/ server/
     xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
@@ -30,10 +30,10 @@ pub const STAGES: [Long; 35] = [
     long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
         server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
         server/zookeeper-peer/src/hostile"),
-    long(Macos, 7, "server/ client/ cli/ operator/api/ e2e/src/ xtask/src/", "testing/kit/src/cross server/zkd/src/process
+    long(Macos, 7, "server/ client/ cli/ operator/api/ e2e/cluster/ xtask/src/", "testing/kit/src/cross server/zkd/src/process
         server/storage/src/disk/real server/net/src/local_socket server/zkd/Cargo. cli/Cargo. xtask/Cargo."),
     long(Arm64, 9, SERVER, "testing/kit/src/cross server/zkd/tests/members/arm64"),
-    long(LifeCycle, 2, "e2e/src/ e2e/kubernetes/", "e2e/src/cluster e2e/src/inside e2e/src/supervisor xtask/src/local
+    long(LifeCycle, 2, "e2e/cluster/ e2e/kubernetes/", "e2e/cluster/src/cluster e2e/cluster/src/inside e2e/cluster/src/supervisor xtask/src/local
         xtask/tests/life_cycle"),
     long(Install, 6, CLUSTER, "charts/zke-operator/ xtask/src/up/existing xtask/tests/install xtask/tests/registry
         xtask/tests/empty_cluster docs/getting-started/install"),
@@ -90,7 +90,7 @@ pub const STAGES: [Long; 35] = [
         server/front/src/connection/credentials server/zkd/src/access server/config/src/kerberos
         server/front/src/auth/kerberos operator/controller/src/pod/kerberos xtask/src/image/kerberos e2e/tests/kerberos
         e2e/kafka/ docs/tasks/kerberos"),
-    long(Dockerfile, 13, CLUSTER, "Dockerfile .dockerignore xtask/src/image e2e/src/image e2e/tests/dockerfile
+    long(Dockerfile, 13, CLUSTER, "Dockerfile .dockerignore xtask/src/image e2e/cluster/src/image e2e/tests/dockerfile
         docs/getting-started/install"),
     long(ClickHouse, 5, SERVER, "server/wire/src/keeper server/front/src/requests/keeper
         server/tree/src/state/transaction/keeper server/zkd/src/existing_data/keeper_node e2e/tests/clickhouse

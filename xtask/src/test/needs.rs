@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result};
-use zke_e2e::preflight;
+use zke_cluster::preflight;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::{Program, find};
 

@@ -80,7 +80,7 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
         }
         Stage::GitOps => {
             up::build(checkout, progress)?;
-            zke_e2e::go::flux(checkout, progress)?;
+            zke_cluster::go::flux(checkout, progress)?;
             let (rebuild, others): (Vec<_>, Vec<_>) =
                 single()?.into_iter().partition(|test| test[0].name == contents::FLUX_REBUILD);
             programs::run(checkout, &others, 1, progress).and(with_cluster(&rebuild, 1))
@@ -98,7 +98,7 @@ pub fn run(stage: Stage, checkout: &Checkout, progress: &Progress) -> Result<()>
             with_cluster(&others, ENSEMBLES_AT_A_TIME / 2).and(with_cluster(&alone, 1))
         }
         Stage::AddOns => {
-            zke_e2e::go::for_tests(checkout, progress).and_then(|()| on_cluster(ENSEMBLES_AT_A_TIME))
+            zke_cluster::go::for_tests(checkout, progress).and_then(|()| on_cluster(ENSEMBLES_AT_A_TIME))
         }
         Stage::TakeOver => on_cluster(2),
         Stage::Kerberos => {

@@ -9,9 +9,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
-use zke_e2e::image::{Image, architecture};
-use zke_e2e::kubectl::Kubectl;
-use zke_e2e::{clients, upstream};
+use zke_cluster::image::{Image, architecture};
+use zke_cluster::kubectl::Kubectl;
+use zke_cluster::upstream;
+use zke_e2e::clients;
 use zke_kit::checkout::Checkout;
 use zke_kit::process::Running;
 use zke_kit::program::Program;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
-use zke_e2e::kubectl::{Kubectl, condition};
+use zke_cluster::kubectl::{Kubectl, condition};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 use zke_kit::progress::{Progress, Step};

@@ -7,8 +7,8 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
-use zke_e2e::go;
-use zke_e2e::pki::Pki;
+use zke_cluster::go;
+use zke_cluster::pki::Pki;
 use zke_kit::checkout::Checkout;
 use zke_kit::packages;
 use zke_kit::process::isolated;

@@ -83,3 +83,9 @@ mod tests {
         assert_eq!(condition(&json!({}), "Ready"), None);
     }
 }
+
+/// The address of a client Service. It stays the same when pods change.
+pub fn client_address(service: &Value) -> Result<String> {
+    let address = service["spec"]["clusterIP"].as_str().context("the client Service has no address")?;
+    Ok(format!("{address}:2181"))
+}

@@ -35,7 +35,7 @@ const START_LIMIT: Duration = Duration::from_secs(180);
 /// Time limit for stopping the cluster. The kernel needs a moment to remove mounts and loop devices.
 const END_LIMIT: Duration = Duration::from_secs(30);
 
-const STORAGE: &str = include_str!("../kubernetes/storage.yaml");
+const STORAGE: &str = include_str!("../../kubernetes/storage.yaml");
 
 /// The local cluster of a checkout, whether it is running or not.
 #[derive(Clone, Debug)]

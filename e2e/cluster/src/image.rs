@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tar::{EntryType, Header};
 use zke_kit::checkout::hex;
+use zke_kit::program::Program;
 
 use crate::node::PAUSE_IMAGE;
 
@@ -347,6 +348,25 @@ fn encode(value: &Value) -> Result<Vec<u8>> {
 
 fn digest(bytes: &[u8]) -> String {
     hex(&Sha256::digest(bytes))
+}
+
+/// The shared libraries that the dynamic loader would load for `binaries`, including the loader
+/// itself.
+pub fn shared_libraries<'a>(binaries: impl Iterator<Item = &'a PathBuf>) -> Result<Vec<PathBuf>> {
+    let text =
+        Program::new("ldd").args(binaries).output().context("find the libraries that a program loads")?;
+    // Lines look like `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`. The loader's line has
+    // no arrow.
+    let library = |line: &str| {
+        let line = line.trim();
+        let path = line.split_once(" => ").map_or(line, |(_, path)| path).split(" (0x").next()?;
+        path.starts_with('/').then(|| PathBuf::from(path))
+    };
+    let mut libraries: Vec<_> =
+        text.lines().filter(|line| line.contains(" (0x")).filter_map(library).collect();
+    libraries.sort();
+    libraries.dedup();
+    Ok(libraries)
 }
 
 /// The architecture of this machine, as OCI and Go name it.
