@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| zkd::hostile::jks(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| zke_key_stores::hostile::jks(bytes));

@@ -6,7 +6,6 @@
 use std::path::Path;
 
 use bytes::BytesMut;
-use sha1::{Digest as _, Sha1};
 use zke_front::connection::reads::{self, ReadContext, ReadOutcome};
 use zke_front::connection::replies;
 use zke_front::connection::{ConnectionId, Watches};
@@ -19,7 +18,6 @@ use zke_wire::{FrameDecoder, Id, SessionId};
 use crate::access::jaas;
 use crate::config;
 pub use crate::tls::hostile::{change_der, pkcs12, x509};
-use crate::tls::jks;
 
 /// Reads a `zoo.cfg` of a data directory with `myid` 1. Looks up no names and reads no file.
 pub fn zoo_cfg(text: &str) {
@@ -31,15 +29,6 @@ pub fn zoo_cfg(text: &str) {
 pub fn jaas(text: &str) {
     let _ = jaas::users(text, "Server").map_err(|error| error.to_string());
     let _ = jaas::keytab(text, "Server");
-}
-
-/// Reads a Java key store, as it is and with the correct checksum.
-pub fn jks(bytes: &[u8]) {
-    const PASSWORD: &str = "apassword";
-    let _ = jks::read(bytes, None);
-    let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    let sum = Sha1::new().chain_update(password).chain_update("Mighty Aphrodite").chain_update(bytes);
-    let _ = jks::read(&[bytes, &sum.finalize()].concat(), Some(PASSWORD));
 }
 
 /// Handles the frames of a client with a session, one after the other: decodes them, applies or reads, and answers.
@@ -222,8 +211,6 @@ mod tests {
     proptest! {
         #[test]
         fn any_bytes(bytes in vec(any::<u8>(), 0..300)) {
-            jks(&bytes);
-            jks(&[&[0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2], bytes.as_slice()].concat());
             conversation(&bytes);
         }
 

@@ -13,18 +13,14 @@
 
 mod ca_leaf;
 mod callers;
-mod der;
 mod host_name;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod hostile;
-pub(crate) mod jks;
 mod keystore;
 pub(crate) mod member;
 mod paced;
 mod password;
-mod pkcs12;
 mod records;
-mod subject;
 mod trust_store;
 mod usage;
 mod verifier;
@@ -50,6 +46,7 @@ use tokio_rustls::server::TlsStream;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_front::auth::config::AuthConfig;
 use zke_front::auth::revocation::ClientCertificate;
+use zke_key_stores::subject;
 use zke_net::accepted::AcceptedSocket;
 use zke_net::certificate::UserCertificates;
 use zke_net::file_name::shown;

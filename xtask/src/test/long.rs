@@ -29,7 +29,7 @@ pub const STAGES: [Long; 35] = [
     long(Features, 5, "", "xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
         server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
-        server/zookeeper-peer/src/hostile"),
+        server/zookeeper-peer/src/hostile server/key-stores/src/hostile"),
     long(Macos, 7, "server/ client/ cli/ operator/api/ e2e/cluster/ xtask/src/", "testing/kit/src/cross server/zkd/src/process
         server/storage/src/disk/real server/net/src/local_socket server/zkd/Cargo. cli/Cargo. xtask/Cargo."),
     long(Arm64, 9, SERVER, "testing/kit/src/cross server/zkd/tests/members/arm64"),

@@ -12,8 +12,8 @@ use webpki::EndEntityCert;
 use x509_parser::oid_registry::OID_X509_EXT_BASIC_CONSTRAINTS;
 use x509_parser::prelude::X509Certificate;
 
-use super::der::Der;
 use super::usage::Usage;
+use zke_key_stores::der::Der;
 
 /// A certificate with `CA:TRUE` at the beginning of a chain.
 pub struct CaLeaf<'a> {

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-use super::subject;
 use crate::config::HostNames;
+use zke_key_stores::subject;
 
 /// Returns whether a certificate is for this host.
 pub(super) fn is_named(certificate: &X509Certificate<'_>, host: &str) -> bool {

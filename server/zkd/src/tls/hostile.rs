@@ -13,11 +13,12 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_front::auth::secret::Secret;
 use zke_net::{certificate, pem};
 
-use super::der::Der;
 use super::trust_store::TrustStore;
 use super::usage::Usage;
-use super::{host_name, keystore, subject};
+use super::{host_name, keystore};
 use crate::config::{HostNames, StoreKind};
+use zke_key_stores::der::Der;
+use zke_key_stores::subject;
 
 /// The password of the seeds.
 const PASSWORD: &str = "apassword";

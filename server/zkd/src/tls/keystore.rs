@@ -6,9 +6,9 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zke_front::auth::secret::Secret;
 use zke_net::pem::{self, PemError};
 
-use super::jks::{self, JksError, KeyEntry, KeyStore};
-use super::pkcs12::{self, Pkcs12Error};
 use crate::config::StoreKind;
+use zke_key_stores::jks::{self, JksError, KeyEntry, KeyStore};
+use zke_key_stores::pkcs12::{self, Pkcs12Error};
 
 /// A server's key with its certificate, leaf first.
 #[derive(Debug)]
@@ -166,7 +166,8 @@ mod tests {
     /// The store is from keytool, and has keys for DSA, EC and RSA, in this order.
     #[test]
     fn a_key_is_chosen_that_a_cipher_suite_can_use() {
-        let (bytes, password) = (include_bytes!("testdata/algorithms.p12"), Secret::new("apassword"));
+        let (bytes, password) =
+            (include_bytes!("../../../key-stores/src/testdata/algorithms.p12"), Secret::new("apassword"));
         let all = trusted(StoreKind::Pkcs12, bytes, Some(&password)).unwrap();
         for (suite, chosen) in [("TLS_AES_128_GCM_SHA256", 1), ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", 2)] {
             let provider = provider(&[suite.to_owned()]).unwrap();
@@ -178,7 +179,8 @@ mod tests {
     /// Java writes PKCS#12 regardless of the file name.
     #[test]
     fn a_pkcs12_store_from_keytool_is_read_as_type_pkcs12_or_jks() {
-        let (bytes, password) = (include_bytes!("testdata/keytool.p12"), Secret::new("apassword"));
+        let (bytes, password) =
+            (include_bytes!("../../../key-stores/src/testdata/keytool.p12"), Secret::new("apassword"));
         for kind in [StoreKind::Pkcs12, StoreKind::Jks] {
             assert_eq!(pair(kind, bytes, Some(&password)).unwrap().chain.len(), 1);
             assert_eq!(trusted(kind, bytes, Some(&password)).unwrap().len(), 2);
@@ -189,7 +191,10 @@ mod tests {
     #[test]
     fn the_valid_key_for_servers_is_chosen_among_several() {
         let password = Secret::new("apassword");
-        for bytes in [&include_bytes!("testdata/renewed.p12")[..], include_bytes!("testdata/renewed.jks")] {
+        for bytes in [
+            &include_bytes!("../../../key-stores/src/testdata/renewed.p12")[..],
+            include_bytes!("../../../key-stores/src/testdata/renewed.jks"),
+        ] {
             let KeyPair { chain, .. } = pair(StoreKind::Jks, bytes, Some(&password)).unwrap();
             let all = trusted(StoreKind::Jks, bytes, Some(&password)).unwrap();
             assert_eq!(chain, all[2..]);
@@ -199,8 +204,10 @@ mod tests {
     /// The first store is from keytool and is not encrypted. The second is from `openssl pkcs12 -passout pass:`.
     #[test]
     fn a_pkcs12_store_needs_no_password_if_it_has_none_or_an_empty_one() {
-        let (plain, empty) =
-            (include_bytes!("testdata/no-password.p12"), include_bytes!("testdata/empty-password.p12"));
+        let (plain, empty) = (
+            include_bytes!("../../../key-stores/src/testdata/no-password.p12"),
+            include_bytes!("../../../key-stores/src/testdata/empty-password.p12"),
+        );
         assert_eq!(trusted(StoreKind::Pkcs12, plain, None).unwrap().len(), 1);
         assert_eq!(pair(StoreKind::Pkcs12, empty, None).unwrap().chain.len(), 1);
     }
@@ -208,14 +215,14 @@ mod tests {
     #[test]
     fn the_error_for_an_unreadable_store_explains_the_cause_or_the_fix() {
         let message = |kind, bytes: &[u8]| pair(kind, bytes, None).unwrap_err().to_string();
-        let protected: &[u8] = include_bytes!("testdata/keytool.p12");
+        let protected: &[u8] = include_bytes!("../../../key-stores/src/testdata/keytool.p12");
         for kind in [StoreKind::Pkcs12, StoreKind::Jks] {
             assert!(message(kind, protected).contains("write ssl.keyStore.password"), "{kind:?}");
         }
         assert!(StoreError::OldPkcs12.to_string().contains("keytool -importkeystore"));
         assert_eq!(message(StoreKind::Jks, b""), "it cannot be read as JKS");
         assert_eq!(message(StoreKind::Pem, b""), "there is no certificate in it");
-        let encrypted: &[u8] = include_bytes!("testdata/encrypted.pem");
+        let encrypted: &[u8] = include_bytes!("../../../key-stores/src/testdata/encrypted.pem");
         assert!(message(StoreKind::Pem, encrypted).contains("write ssl.keyStore.password"));
         assert!(message(StoreKind::Jks, encrypted).contains("it is a PEM file"));
         assert!(message(StoreKind::Pem, protected).contains("it is a binary file"));

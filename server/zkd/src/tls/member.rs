@@ -174,8 +174,8 @@ mod tests {
     use crate::config::{ClientAuth, Store, StoreKind, Tls, Versions};
 
     /// A certificate of version 1 for the host `zk-1`, and its key.
-    const VERSION1: &str = include_str!("testdata/version1.pem");
-    const VERSION1_CA: &str = include_str!("testdata/version1-ca.pem");
+    const VERSION1: &str = include_str!("../../../key-stores/src/testdata/version1.pem");
+    const VERSION1_CA: &str = include_str!("../../../key-stores/src/testdata/version1-ca.pem");
 
     fn configs_of(key_store: &str, trust_store: &str) -> Result<Configs, TlsError> {
         let folder = tempfile::tempdir().unwrap();
@@ -219,8 +219,11 @@ mod tests {
             assert_eq!(handshake(configs_of(VERSION1, trusted).unwrap(), "zk-1").await, Ok(()));
         }
 
-        let (of_other_ca, _) = configs_of(VERSION1, include_str!("testdata/ca.pem")).unwrap();
-        let other_key = PrivateKeyDer::from_pem_slice(include_bytes!("testdata/sha1.pem")).unwrap();
+        let (of_other_ca, _) =
+            configs_of(VERSION1, include_str!("../../../key-stores/src/testdata/ca.pem")).unwrap();
+        let other_key =
+            PrivateKeyDer::from_pem_slice(include_bytes!("../../../key-stores/src/testdata/sha1.pem"))
+                .unwrap();
         let other_key = provider(&[]).unwrap().key_provider.load_private_key(other_key).unwrap();
         let chain = vec![CertificateDer::from_pem_slice(VERSION1.as_bytes()).unwrap()];
         let mut without_key = ServerConfig::clone(&accepting);
@@ -245,12 +248,17 @@ mod tests {
 
     #[test]
     fn a_server_does_not_start_with_sha1_or_a_short_key() {
-        let (ca, sha1) = (include_str!("testdata/ca.pem"), include_str!("testdata/sha1.pem"));
-        for (own, advice) in [(include_str!("testdata/rsa-1024.pem"), "2,048"), (sha1, "SHA-1")] {
+        let (ca, sha1) = (
+            include_str!("../../../key-stores/src/testdata/ca.pem"),
+            include_str!("../../../key-stores/src/testdata/sha1.pem"),
+        );
+        for (own, advice) in
+            [(include_str!("../../../key-stores/src/testdata/rsa-1024.pem"), "2,048"), (sha1, "SHA-1")]
+        {
             let error = refusal(own, ca);
             assert!(error.contains("own.pem") && error.contains(advice), "{advice}: {error}");
         }
-        let error = refusal(include_str!("testdata/version1-sha1.pem"), VERSION1_CA);
+        let error = refusal(include_str!("../../../key-stores/src/testdata/version1-sha1.pem"), VERSION1_CA);
         assert!(error.contains("SHA-1"), "{error}");
         assert_eq!(refusal(sha1, sha1), "", "the signature of a trusted certificate is not verified");
     }
@@ -274,7 +282,7 @@ mod tests {
                 let error = refusal(&own, &trusted);
                 assert!(error.contains("clientAuth"), "{usage:?}: {error}");
                 // The other servers may have this certificate itself in their trust stores.
-                assert_eq!(refusal(&own, include_str!("testdata/ca.pem")), "");
+                assert_eq!(refusal(&own, include_str!("../../../key-stores/src/testdata/ca.pem")), "");
             }
         }
     }

@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn a_password_file_is_not_corrected_but_its_fault_is_named() {
-        let open = |file| open(StoreKind::Jks, include_bytes!("testdata/renewed.jks"), file);
+        let open =
+            |file| open(StoreKind::Jks, include_bytes!("../../../key-stores/src/testdata/renewed.jks"), file);
         for file in ["apassword", "apassword\n", "apassword\r\n", "apassword\nmore\n"] {
             assert_eq!(open(file), Ok(()));
         }
@@ -97,7 +98,9 @@ mod tests {
     /// The key is from `openssl pkcs8 -topk8`. Its password ends with a carriage return.
     #[test]
     fn an_encrypted_pem_key_is_opened_with_the_password_that_zookeeper_reads() {
-        let open = |file| open(StoreKind::Pem, include_bytes!("testdata/encrypted.pem"), file);
+        let open = |file| {
+            open(StoreKind::Pem, include_bytes!("../../../key-stores/src/testdata/encrypted.pem"), file)
+        };
         assert_eq!(open("apassword\r\n"), Ok(()));
         assert!(open("apassword\n").unwrap_err().contains("does not decrypt"));
     }

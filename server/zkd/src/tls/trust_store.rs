@@ -29,10 +29,10 @@ use zke_net::tls::usable_intermediates_with;
 
 use super::TlsError;
 use super::ca_leaf::CaLeaf;
-use super::der::Der;
 use super::host_name::{allows, constrained_host};
 use super::usage::Usage;
 use crate::config::HostNames;
+use zke_key_stores::der::Der;
 
 /// The trusted certificates, and the checks that both sides of a connection share.
 #[derive(Debug)]

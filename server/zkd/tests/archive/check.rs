@@ -120,7 +120,7 @@ fn a_setting_without_a_value_has_no_effect() {
 #[test]
 fn the_variables_of_a_start_apply_and_a_missing_password_causes_a_warning() {
     for store in ["keytool.p12", "keytool.jks", "encrypted.pem"] {
-        let store = format!("{}/src/tls/testdata/{store}", env!("CARGO_MANIFEST_DIR"));
+        let store = format!("{}/../key-stores/src/testdata/{store}", env!("CARGO_MANIFEST_DIR"));
         let lines = format!("secureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location={store}");
         let (starts, report) = check(&lines, None);
         assert!(starts && report.contains("ZKD_SSL_KEYSTORE_PASSWORD"), "{report}");

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate, X509Name};
 
-use super::der::Der;
+use crate::der::Der;
 
 /// Returns the subject of a certificate in DER; `None` if the bytes are not a certificate, or if a part of the subject
 /// cannot be read.
@@ -18,7 +18,7 @@ pub fn of(certificate: &[u8]) -> Option<String> {
 
 /// Returns the name if all its bytes were parsed. x509-parser stops without an error at the first element that it
 /// cannot read, and the elements before it may be the name of somebody else.
-pub(super) fn complete<'n, 'a>(name: &'n X509Name<'a>) -> Option<&'n X509Name<'a>> {
+pub fn complete<'n, 'a>(name: &'n X509Name<'a>) -> Option<&'n X509Name<'a>> {
     // The raw bytes end where the parser stopped, so the sequence is cut short if a part is missing.
     let mut parts = Der(Der(name.as_raw()).take(0x30)?);
     for part in name.iter_rdn() {

@@ -16,8 +16,8 @@ use aws_lc_rs::pbkdf2;
 use rustls_pki_types::PrivatePkcs8KeyDer;
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate};
 
-use super::der::Der;
-use super::jks::KeyStore;
+use crate::der::Der;
+use crate::jks::KeyStore;
 
 const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x01];
 const ENCRYPTED_DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x06];

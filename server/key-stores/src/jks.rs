@@ -7,7 +7,7 @@
 use rustls_pki_types::PrivatePkcs8KeyDer;
 use sha1::{Digest as _, Sha1};
 
-use super::der::Der;
+use crate::der::Der;
 
 const MAGIC: u32 = 0xfeed_feed;
 /// 1.3.6.1.4.1.42.2.17.1.1, Sun's algorithm for keys in this format.
