@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use zke_api::safety::Archive;
 use zke_api::{SCHEDULE_UID_LABEL, ZkBackup, ZkBackupSchedule, ZkEnsemble, ZkRestore};
 use zke_backups::log::{Pruning, prune_log};
-use zke_backups::{Fate, Location, Retention, delete_each};
+use zke_backups::volume::Volume;
+use zke_backups::{Fate, Location, Retention, delete_archives};
 
-use super::zkd;
 use crate::backups::address::Address;
 use crate::backups::archive::stored;
 use crate::backups::blocking;
@@ -121,7 +121,7 @@ async fn delete_log(
     Ok(())
 }
 
-/// Deletes the archives of these rows, and marks those that a bucket refuses to delete.
+/// Deletes the archives of these rows, and marks those that cannot be deleted.
 async fn delete(
     place: &ConnectOptions,
     asked: &Prune,
@@ -135,15 +135,11 @@ async fn delete(
             let command = [&["zkd", "prune"], &paths[..], &["--dir"]].concat();
             asked.destination.claim.write(place, &folder, &command).await?;
         }
-        Address::Direct(Location::File(dir)) => {
-            zkd("prune", |zkd| zkd.args(&paths).arg("--dir").arg(dir))?;
-        }
-        Address::Direct(Location::Url(url)) => {
-            let bucket = destination.bucket.without_encryption_secret();
-            let access = bucket.access(place, &Location::Url(url.clone()), None).await?;
-            for (row, result) in
-                rows.iter_mut().zip(blocking(move || Ok(delete_each(&url, &paths, &access)?)).await?)
-            {
+        Address::Direct(location) => {
+            let access =
+                destination.bucket.without_encryption_secret().access(place, &location, None).await?;
+            let delete = move || Ok(delete_archives(&location, &Volume::default(), &paths, || Ok(access))?);
+            for (row, result) in rows.iter_mut().zip(blocking(delete).await?) {
                 if let Err(error) = result {
                     (row.action, row.reason) = (Action::Failed, Some(error.message));
                 }

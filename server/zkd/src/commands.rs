@@ -32,7 +32,6 @@ mod survey;
 mod tail;
 mod target;
 mod verify;
-mod volume;
 
 use std::error::Error as _;
 use std::io::{self, BufWriter, Write as _};

@@ -25,9 +25,9 @@ use zke_tree::EnsembleId;
 use super::member::{MemberTarget, runtime, status};
 use super::report::{Failure, Outcome, Reason, Report, storage};
 use super::state_stream::Stream;
-use super::volume::{IfMissing, Volume, open_below, open_in};
 use super::{ReportTo, lineage};
 use crate::files::last_backup;
+use zke_backups::volume::{IfMissing, Volume, open_below, open_in};
 
 /// Maximum length of an archive's name. It leaves room for file name extensions.
 const NAME_BYTES_MAX: usize = 200;

@@ -11,7 +11,7 @@ use zke_backups::replay::split;
 use zke_backups::{Access, Location};
 use zke_storage::{ReadOnlyDisk, SnapshotStore};
 
-use super::volume::Volume;
+use zke_backups::volume::Volume;
 
 /// Returns the highest epoch at the destination of an archive, or 0 if it is at none.
 pub(super) fn beside(archive: &Location, volume: &Volume, access: &Access) -> u64 {

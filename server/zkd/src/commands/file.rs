@@ -8,7 +8,7 @@ use zke_net::causes::chain;
 
 use super::earlier_epochs;
 use super::report::{Failure, Outcome, Reason};
-use super::volume::Volume;
+use zke_backups::volume::Volume;
 
 /// The options for reading an archive.
 #[derive(Debug, Clone, Args)]

@@ -5,8 +5,8 @@ use zke_backups::log::{Period, list_periods};
 use zke_backups::{Location, StoreArgs};
 
 use super::report::{Artifact, Outcome, Report};
-use super::volume::Volume;
 use super::{ReportTo, now_ms};
+use zke_backups::volume::Volume;
 
 #[derive(Debug, Clone, Args)]
 pub struct Latest {

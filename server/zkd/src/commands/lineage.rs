@@ -13,7 +13,7 @@ use zke_tree::EnsembleId;
 use super::log_source::Source;
 use super::member::MemberTarget;
 use super::report::Outcome;
-use super::volume::Volume;
+use zke_backups::volume::Volume;
 
 /// Lists the destination. Call it before the capture, so that everything in the result is older than the backup.
 pub(super) fn list(to: &Location, volume: &Volume, access: &Access, ensemble: EnsembleId) -> Outcome<Stock> {

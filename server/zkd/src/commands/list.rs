@@ -9,7 +9,7 @@ use zke_backups::{Listed, Location, StoreArgs};
 
 use super::ReportTo;
 use super::report::{Failure, Outcome, Report};
-use super::volume::Volume;
+use zke_backups::volume::Volume;
 
 #[derive(Debug, Clone, Args)]
 pub struct List {

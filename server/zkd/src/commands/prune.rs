@@ -3,19 +3,16 @@
 //! Deletes nothing except finished and unfinished archives below the folder that was named, and the chunks of the log
 //! archive that no remaining backup needs. An archive that cannot be deleted does not stop the deletion of the others.
 
-use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Component, Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use rustix::fs::{AtFlags, unlinkat};
-use rustix::io::Errno;
 use zke_backups::log::{Pruned, Pruning, prune_log};
-use zke_backups::{Fate, Location, Retention, StoreArgs, delete_each, is_archive, manifest_name};
+use zke_backups::{Fate, Location, Retention, StoreArgs, check_archive_path, delete_archives, delete_each};
 
-use super::report::{Failure, Outcome, Reason, Report};
-use super::volume::{IfMissing, Volume, open_below, sync_folder};
+use super::report::{Failure, Outcome, Report};
 use super::{ReportTo, now_ms};
+use zke_backups::volume::Volume;
 
 #[derive(Debug, Clone, Args)]
 pub struct Prune {
@@ -41,18 +38,16 @@ pub struct Prune {
 impl Prune {
     pub(super) fn run(&self) -> Outcome<Report> {
         let paths = if self.paths.is_empty() { self.expired()? } else { self.paths.clone() };
-        // Check all paths before deleting anything.
-        for path in &paths {
-            check(path)?;
-        }
         if self.dry_run {
+            paths.iter().try_for_each(|path| check_archive_path(path))?;
             // A reader that stopped early, such as head, is not an error.
             let _ = paths.iter().try_for_each(|path| writeln!(io::stdout(), "{}", path.display()));
             let (chunks, warning) = self.prune_log(paths.iter());
             let message = format!("would delete {} archives{chunks}; nothing was changed", paths.len());
             return Ok(Report { warning, ..Report::succeeded(message) });
         }
-        let results = if paths.is_empty() { Vec::new() } else { self.delete(&paths)? };
+        let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy().into_owned()).collect();
+        let results = delete_archives(&self.dir, &self.volume, &names, || self.store.load())?;
         for (path, result) in paths.iter().zip(&results) {
             match result {
                 Ok(true) => eprintln!("deleted {}", path.display()),
@@ -75,7 +70,7 @@ impl Prune {
                 Ok(Report { warning, ..Report::succeeded(message) })
             }
             Some(first) => Err(Failure::new(
-                first.reason,
+                first.kind,
                 format!("deleted {removed} of {} archives: {}", paths.len(), first.message),
             )),
         }
@@ -123,69 +118,14 @@ impl Prune {
         }
         Ok(())
     }
-
-    /// Returns for each path whether it existed.
-    fn delete(&self, paths: &[PathBuf]) -> Outcome<Vec<Outcome<bool>>> {
-        Ok(match &self.dir {
-            Location::File(dir) => {
-                let parent = self.volume.open_folder(dir, IfMissing::Fail)?;
-                paths.iter().map(|path| remove(&parent, dir, path)).collect()
-            }
-            Location::Url(prefix) => {
-                let keys: Vec<_> = paths.iter().map(|path| path.to_string_lossy().into_owned()).collect();
-                delete_each(prefix, &keys, &self.store.load()?)?
-                    .into_iter()
-                    .map(|it| it.map_err(Into::into))
-                    .collect()
-            }
-        })
-    }
-}
-
-fn check(path: &Path) -> Outcome<()> {
-    let inside = path.components().all(|component| matches!(component, Component::Normal(_)));
-    if inside && is_archive(&path.to_string_lossy()) {
-        return Ok(());
-    }
-    let message = format!(
-        "{} is not the path of an archive in the folder: use the path from the backup's report",
-        path.display()
-    );
-    Err(Failure::new(Reason::InvalidRequest, message))
-}
-
-/// Deletes an archive; returns false if it does not exist.
-fn remove(parent: &File, dir: &Path, path: &Path) -> Outcome<bool> {
-    let failed = |attempt: &'static str| {
-        move |error: Errno| Failure::io(format_args!("{attempt} {}", path.display()), &error.into())
-    };
-    let folder = match open_below(parent, dir, path.parent().unwrap_or(path), IfMissing::Fail) {
-        Err(failure) if failure.reason == Reason::NotFound => return Ok(false),
-        folder => folder?,
-    };
-    let archive = Path::new(path.file_name().unwrap_or_default());
-    // Delete the manifest first, because an archive without a manifest is ignored.
-    let manifest = PathBuf::from(manifest_name(&archive.to_string_lossy()));
-    let had_manifest = remove_file(&folder, &manifest).map_err(failed("remove the manifest of"))?;
-    let had_archive = remove_file(&folder, archive).map_err(failed("remove"))?;
-    // The pod of a backup that was stopped cannot delete its own file.
-    let unfinished = archive.with_added_extension("tmp");
-    remove_file(&folder, &unfinished).map_err(failed("remove the unfinished file of"))?;
-    sync_folder(&folder).map_err(failed("sync the folder of"))?;
-    Ok(had_manifest || had_archive)
-}
-
-fn remove_file(folder: &File, name: &Path) -> Result<bool, Errno> {
-    match unlinkat(folder, name, AtFlags::empty()) {
-        Ok(()) => Ok(true),
-        Err(Errno::NOENT) => Ok(false),
-        Err(error) => Err(error),
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::path::Path;
+
+    use zke_report::Reason;
 
     use super::*;
 

@@ -14,7 +14,7 @@ use super::ReportTo;
 use super::backup::{expect_name, open_folder};
 use super::report::{Failure, Outcome, Reason, Report};
 use super::verify::expect_memory;
-use super::volume::Volume;
+use zke_backups::volume::Volume;
 
 /// The time between two lines of progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);

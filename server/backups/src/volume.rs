@@ -10,32 +10,31 @@ use std::path::{Component, Path, PathBuf, absolute};
 use clap::Args;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
-use zke_backups::{Access, Links, Listed, Location};
 use zke_storage::disk::links::{self, SEARCH};
 use zke_storage::disk::owner::{self, Owner};
 
-use super::report::{Failure, Outcome, Reason};
+use crate::{Access, Error, ErrorKind, Links, Listed, Location};
 
 /// The volume that contains the archives, if others can write to it.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Volume {
     /// Refuse paths outside this directory, and symbolic links in it. For volumes that others can write to
     #[arg(long = "volume", value_name = "DIR", env = "ZKD_BACKUP_VOLUME")]
-    pub(super) root: Option<PathBuf>,
+    pub root: Option<PathBuf>,
 }
 
 /// What happens if a folder does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum IfMissing {
+pub enum IfMissing {
     Create,
     Fail,
 }
 
 impl Volume {
     /// Opens the folder `dir`. Without a volume, the caller has chosen the whole path, so it may have [`links`].
-    pub(super) fn open_folder(&self, dir: &Path, missing: IfMissing) -> Outcome<File> {
+    pub fn open_folder(&self, dir: &Path, missing: IfMissing) -> Result<File, Error> {
         let Some(root) = &self.root else {
-            links::check(dir).map_err(|error| Failure::io(format_args!("open {}", dir.display()), &error))?;
+            links::check(dir).map_err(|error| Error::io(format_args!("open {}", dir.display()), &error))?;
             return walk(CWD, dir, OFlags::empty(), missing).map_err(|error| failed(dir, missing, error));
         };
         let Some(rest) = below(root, dir) else {
@@ -44,7 +43,7 @@ impl Volume {
                 dir.display(),
                 root.display()
             );
-            return Err(Failure::new(Reason::InvalidRequest, message));
+            return Err(Error::new(ErrorKind::InvalidRequest, message));
         };
         walk(CWD, root, OFlags::empty(), IfMissing::Fail)
             .and_then(|root| walk(root.as_fd(), &rest, OFlags::NOFOLLOW, missing))
@@ -52,28 +51,29 @@ impl Volume {
     }
 
     /// Lists the backups at a destination. A missing folder on the volume has none, because the first backup creates it.
-    pub(super) fn list(&self, location: &Location, access: &Access) -> Outcome<Vec<Listed>> {
+    pub fn list(&self, location: &Location, access: &Access) -> Result<Vec<Listed>, Error> {
         let (Location::File(dir), Some(root)) = (location, &self.root) else {
-            return Ok(zke_backups::list(location, access)?);
+            return crate::list(location, access);
         };
         self.open_folder(root, IfMissing::Fail)?;
         match self.open_folder(dir, IfMissing::Fail) {
-            Err(failure) if failure.reason == Reason::NotFound => Ok(Vec::new()),
-            folder => Ok(zke_backups::list_folder(&folder?, dir, Links::Refuse, access)?),
+            Err(failure) if failure.kind == ErrorKind::NotFound => Ok(Vec::new()),
+            folder => crate::list_folder(&folder?, dir, Links::Refuse, access),
         }
     }
 
     /// Like [`Self::list`], for only the folders of the ensemble ids. Each path is relative to its folder.
-    pub(super) fn list_ensembles(&self, location: &Location, access: &Access) -> Outcome<Vec<Listed>> {
-        let folders = zke_backups::ensemble_folders(location, access)?;
-        let listings: Outcome<Vec<_>> = folders.iter().map(|folder| self.list(folder, access)).collect();
+    pub fn list_ensembles(&self, location: &Location, access: &Access) -> Result<Vec<Listed>, Error> {
+        let folders = crate::ensemble_folders(location, access)?;
+        let listings: Result<Vec<_>, Error> =
+            folders.iter().map(|folder| self.list(folder, access)).collect();
         Ok(listings?.concat())
     }
 
     /// Like [`Self::list`], and checks the content of each ensemble's newest backup.
-    pub(super) fn list_checked(&self, location: &Location, access: &Access) -> Outcome<Vec<Listed>> {
+    pub fn list_checked(&self, location: &Location, access: &Access) -> Result<Vec<Listed>, Error> {
         let mut listing = self.list(location, access)?;
-        zke_backups::check_newest(&mut listing, |path| match location.join(path) {
+        crate::check_newest(&mut listing, |path| match location.join(path) {
             url @ Location::Url(_) => url.open(access).map_err(|error| error.message),
             Location::File(file) => {
                 Ok(Box::new(self.open_file(&file).map_err(|failure| failure.message)?) as _)
@@ -83,15 +83,15 @@ impl Volume {
     }
 
     /// Whether a destination can have a log archive. On a volume that others can write to, it has none.
-    pub(super) fn may_have_log(&self, location: &Location) -> bool {
+    pub fn may_have_log(&self, location: &Location) -> bool {
         matches!(location, Location::Url(_)) || self.root.is_none()
     }
 
     /// Opens a file for reading.
-    pub(super) fn open_file(&self, path: &Path) -> Outcome<File> {
+    pub fn open_file(&self, path: &Path) -> Result<File, Error> {
         if self.root.is_none() {
             return File::open(path)
-                .map_err(|error| Failure::io(format_args!("open {}", path.display()), &error));
+                .map_err(|error| Error::io(format_args!("open {}", path.display()), &error));
         }
         let folder = self.open_folder(path.parent().unwrap_or(path), IfMissing::Fail)?;
         open_in(&folder, path.file_name().unwrap_or_default())
@@ -107,19 +107,19 @@ fn below(root: &Path, dir: &Path) -> Option<PathBuf> {
 
 /// Opens the folder `path` in `parent`, and follows no link. `path` must be relative and without `..`. `dir` is the
 /// path of `parent`, for messages.
-pub(super) fn open_below(parent: &File, dir: &Path, path: &Path, missing: IfMissing) -> Outcome<File> {
+pub fn open_below(parent: &File, dir: &Path, path: &Path, missing: IfMissing) -> Result<File, Error> {
     walk(parent.as_fd(), path, OFlags::NOFOLLOW, missing)
         .map_err(|error| failed(&dir.join(path), missing, error))
 }
 
 /// Opens the file `name` in `folder` for reading. It does not follow a link, and does not wait for the writer of a pipe.
-pub(super) fn open_in(folder: &File, name: impl AsRef<Path>) -> Result<File, Errno> {
+pub fn open_in(folder: &File, name: impl AsRef<Path>) -> Result<File, Errno> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     openat(folder, name.as_ref(), flags, Mode::empty()).map(File::from)
 }
 
 /// Makes the names in `folder` durable. On macOS, a plain `fsync` would leave them in the cache of the drive.
-pub(super) fn sync_folder(folder: &File) -> Result<(), Errno> {
+pub(crate) fn sync_folder(folder: &File) -> Result<(), Errno> {
     open_in(folder, ".")?.sync_all().map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
 }
 
@@ -142,17 +142,17 @@ fn walk(start: BorrowedFd<'_>, path: &Path, links: OFlags, missing: IfMissing) -
     Ok(folder)
 }
 
-fn failed(path: &Path, missing: IfMissing, error: Errno) -> Box<Failure> {
+fn failed(path: &Path, missing: IfMissing, error: Errno) -> Error {
     if matches!(error, Errno::LOOP | Errno::NOTDIR) {
         let message = format!(
             "cannot use {}: the path contains a symbolic link, or a file in place of a folder; use the \
              real path",
             path.display()
         );
-        return Failure::new(Reason::InvalidRequest, message);
+        return Error::new(ErrorKind::InvalidRequest, message);
     }
     let attempt = if missing == IfMissing::Create { "open or create" } else { "open" };
-    Failure::io(format_args!("{attempt} {}", path.display()), &error.into())
+    Error::io(format_args!("{attempt} {}", path.display()), &error.into())
 }
 
 #[cfg(test)]
@@ -173,10 +173,10 @@ mod tests {
         symlink(&outside, root.join("e6")).unwrap();
         symlink(outside.join("a.zks"), root.join("b.zks")).unwrap();
         let volume = Volume { root: Some(root.clone()) };
-        let refusal = |path: &str| volume.open_file(&root.join(path)).err().map(|failure| failure.reason);
-        assert_eq!(["e5/a.zks", "e7/a.zks"].map(refusal), [None, Some(Reason::NotFound)]);
+        let refusal = |path: &str| volume.open_file(&root.join(path)).err().map(|failure| failure.kind);
+        assert_eq!(["e5/a.zks", "e7/a.zks"].map(refusal), [None, Some(ErrorKind::NotFound)]);
         for path in ["e6/a.zks", "b.zks", "../outside/a.zks"] {
-            assert_eq!(refusal(path), Some(Reason::InvalidRequest), "{path}");
+            assert_eq!(refusal(path), Some(ErrorKind::InvalidRequest), "{path}");
             assert!(Volume::default().open_file(&root.join(path)).is_ok(), "{path}");
         }
     }
