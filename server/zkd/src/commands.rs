@@ -3,35 +3,13 @@
 //! `check`, `inspect` and `status` print their result. Each other command prints one sentence to stderr and, for a Job,
 //! writes one JSON object to the file that `--report` names. The exit code is 0 or 1. It is safe to run a command twice.
 
-mod archive_log;
-mod backup;
+mod backups;
 mod blank_member;
-mod check;
-mod directories;
-mod earlier_epochs;
-mod export;
-mod file;
-mod import;
-mod inspect;
-mod latest;
-mod lineage;
-mod list;
-mod log_source;
+mod disk;
 mod member;
-mod prune;
-mod reach;
-mod recover;
-mod replay;
+mod probes;
 mod report;
-mod restore;
-mod source;
-mod state_stream;
-mod status;
-mod subtree;
-mod survey;
-mod tail;
-mod target;
-mod verify;
+mod zookeeper;
 
 use std::error::Error as _;
 use std::io::{self, BufWriter, Write as _};
@@ -41,8 +19,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use self::backups::{archive_log, backup, latest, list, prune, replay, restore, survey, verify};
+use self::disk::{inspect, recover};
+use self::probes::{check, reach, status};
+use self::zookeeper::{export, import, tail};
 use crate::config;
-use crate::existing_data::replay::InspectError;
+use crate::existing_data::stopped_member::InspectError;
 
 pub use report::{Artifact, Failure, Reason, Report};
 

@@ -6,4 +6,4 @@ pub mod keeper_node;
 pub(crate) mod neighbours;
 pub(crate) mod old_data;
 pub(crate) mod recovery;
-pub(crate) mod replay;
+pub(crate) mod stopped_member;

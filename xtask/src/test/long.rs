@@ -67,7 +67,7 @@ pub const STAGES: [Long; 35] = [
         docs/tasks/schedule-backups docs/tasks/troubleshoot docs/tasks/update"),
     long(Restores, 12, CLUSTER, "operator/plan/src/restore operator/controller/src/restore operator/controller/src/job
         operator/controller/src/ensemble/initial_data cli/src/operate/restore server/backups/ server/zkd/src/admin
-        server/zkd/src/commands/restore server/zkd/src/commands/subtree server/zkd/src/commands/verify e2e/tests/restore
+        server/zkd/src/commands/backups/restore server/zkd/src/commands/backups/subtree server/zkd/src/commands/backups/verify e2e/tests/restore
         docs/tasks/restore docs/tasks/buckets docs/tasks/back-up docs/tasks/tls.md"),
     long(Memory, 20, CLUSTER, "server/consensus/src/space server/consensus/src/leadership/growth server/tree/src/state/growth
         server/tree/src/collections server/zkd/src/process/memory server/zkd/src/process/container e2e/clients/fill
@@ -83,7 +83,7 @@ pub const STAGES: [Long; 35] = [
     long(TakeOver, 25, CLUSTER, "server/zookeeper-peer/ server/zookeeper-files/src/directory/tail server/wire/src/transaction
         server/tree/src/entries/follow server/tree/src/state/follow server/zkd/src/monitoring/metrics/follow
         server/consensus/src/handle/follow server/admin/src/follow server/zkd/src/follow server/zkd/src/ports/client_ports
-        server/config/src/follow server/zkd/src/commands/tail operator/api/src/ensemble/follow operator/controller/src/pod/follow
+        server/config/src/follow server/zkd/src/commands/zookeeper/tail operator/api/src/ensemble/follow operator/controller/src/pod/follow
         operator/controller/src/ensemble/status/follow cli/src/operate/take_over cli/tests/take_over docs/tasks/take-over"),
     long(Pravega, 14, CLUSTER, "operator/controller/src/pravega e2e/tests/pravega e2e/solr/ docs/tasks/pravega"),
     long(Kerberos, 16, CLUSTER, "operator/api/src/ensemble/auth server/front/src/auth/sasl
@@ -103,11 +103,11 @@ pub const STAGES: [Long; 35] = [
     long(Torture, 5, SERVER, "server/consensus/ server/net/ server/storage/src/ testing/torture/ testing/check/
         testing/handle/"),
     long(Stores, 12, "server/zkd/src/commands", "server/backups/ server/zkd/tests/archive/bucket
-        server/zkd/src/commands/archive_log"),
+        server/zkd/src/commands/backups/archive_log"),
     long(Differences, 1, SERVER, "server/wire/src/ server/tree/src/ server/front/ testing/differential/
         xtask/src/differences"),
     long(Migration, 1, SERVER, "server/zookeeper-files/ server/tree/src/migration server/zkd/src/existing_data
-        server/zkd/src/commands/import server/zkd/src/commands/export server/zkd/tests/archive/zookeeper
+        server/zkd/src/commands/zookeeper/import server/zkd/src/commands/zookeeper/export server/zkd/tests/archive/zookeeper
         server/zkd/tests/archive/beside_zookeeper xtask/src/migration"),
     long(Console, 3, "server/zkd/src/monitoring", "server/console/ server/zkd/tests/console testing/browser/
         xtask/src/console"),
@@ -117,10 +117,10 @@ pub const STAGES: [Long; 35] = [
     long(Disks, 2, SERVER, "server/storage/src/ server/zkd/tests/members README docs/getting-started/install
         server/consensus/src/history server/consensus/src/handle/histories server/consensus/src/snapshots/continuity
         server/zkd/tests/archive/lost_writes
-        server/zkd/src/commands/directories server/zkd/src/commands/check server/zkd/tests/archive/sudo
+        server/zkd/src/commands/disk/directories server/zkd/src/commands/probes/check server/zkd/tests/archive/sudo
         server/zkd/src/config/image_volumes server/zkd/src/files/writable"),
     long(Hosts, 8, "server/ client/ cli/src/ testing/torture/src/network docs/tasks/", "packaging/ cli/tests/hosts
-        server/zkd/src/process/readiness server/zkd/src/commands/directories server/zkd/src/commands/recover
+        server/zkd/src/process/readiness server/zkd/src/commands/disk/directories server/zkd/src/commands/disk/recover
         docs/tasks/systemd docs/tasks/replace-disk-zoo-cfg docs/tasks/recover docs/tasks/migrate.md"),
     long(Release, 1, "charts/ CHANGELOG", "xtask/src/release xtask/src/image xtask/tests/release xtask/tests/registry
         docs/internals/release packaging/"),

@@ -15,7 +15,7 @@ use zke_net::local_socket;
 use zke_net::tls::{self, ClientIdentity, TlsError};
 use zke_storage::disk::links;
 
-use super::directories::Directories;
+use super::disk::directories::Directories;
 use super::report::{Failure, Outcome, Reason};
 
 /// Time limit for retrying the connection: a pod may be restarting. After that, the Job itself retries.

@@ -7,7 +7,7 @@ use zke_backups::history::epoch_above;
 use zke_consensus::{OldSessions, PeerNode, StartError, stage_recovery};
 use zke_storage::{DiskState, Identity, RealDisk};
 
-use crate::existing_data::replay::{InspectError, replayed};
+use crate::existing_data::stopped_member::{InspectError, replayed};
 
 /// Carries out the recovery or conversion that the disk was prepared for, if any. A server calls this before it starts
 /// as `node`, so that only one copy of the tree is in memory at a time.

@@ -1,0 +1,62 @@
+//! `zkd latest`: finds the latest backup of an ensemble. It writes nothing to the destination.
+
+use clap::Args;
+use zke_backups::log::{Period, list_periods};
+use zke_backups::{Location, StoreArgs};
+
+use crate::commands::report::{Artifact, Outcome, Report};
+use crate::commands::{ReportTo, now_ms};
+use zke_backups::volume::Volume;
+
+#[derive(Debug, Clone, Args)]
+pub struct Latest {
+    /// The destination of the backups: a folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(value_name = "DIR|URL")]
+    destination: Location,
+    /// The ZkEnsemble that was backed up
+    #[arg(long, value_name = "NAMESPACE/NAME")]
+    ensemble: String,
+    #[command(flatten)]
+    store: StoreArgs,
+    #[command(flatten)]
+    volume: Volume,
+    #[command(flatten)]
+    pub(crate) report: ReportTo,
+}
+
+impl Latest {
+    pub(crate) fn run(&self) -> Outcome<Report> {
+        let Latest { destination, ensemble, .. } = self;
+        let access = self.store.load()?;
+        let listing = self.volume.list(destination, &access)?;
+        let Some(chosen) = zke_backups::latest(&listing, ensemble, now_ms())? else {
+            let message = format!("{destination} has no backup of {ensemble}");
+            return Ok(Report { latest: Some(zke_report::Latest::default()), ..Report::succeeded(message) });
+        };
+        // The backup can be restored even if the log cannot be listed.
+        let periods =
+            self.volume.may_have_log(destination).then(|| list_periods(destination, &access, &listing).ok());
+        let last =
+            periods.flatten().and_then(|periods| periods.into_iter().rfind(|period| period.is_of(ensemble)));
+        let has_more = |period: &Period| {
+            let is_same_id = chosen.ensemble_id == Some(period.ensemble_id.to_string());
+            is_same_id && chosen.artifact.as_ref().is_some_and(|artifact| period.until_index > artifact.index)
+        };
+        let log_until_ms = last.filter(has_more).map(|period| period.until_ms);
+        Ok(Report {
+            artifact: chosen
+                .artifact
+                .clone()
+                .map(|artifact| Artifact { path: chosen.path.clone(), ..artifact }),
+            latest: Some(zke_report::Latest {
+                found: true,
+                created_ms: Some(chosen.created_ms),
+                log_until_ms,
+            }),
+            ..Report::succeeded(format!(
+                "the latest backup of {ensemble} is {}",
+                destination.join(&chosen.path)
+            ))
+        })
+    }
+}
