@@ -13,7 +13,7 @@ use self::rules::Rules;
 
 /// The rules, each with the file of the module whose children it orders.
 #[rustfmt::skip]
-const RULES: [(&str, Rules); 7] = [
+const RULES: [(&str, Rules); 8] = [
     ("server/tree/src/lib.rs", Rules {
         layers: &["codec collections fault", "digest entries", "acl", "tree", "state", "migration snapshot watch"],
         exceptions: &[],
@@ -32,15 +32,16 @@ const RULES: [(&str, Rules); 7] = [
         ],
         exceptions: &[],
     }),
-    ("server/zkd/src/lib.rs", Rules {
+    ("server/daemon/src/lib.rs", Rules {
         layers: &[
             "files", "config", "process sockets tls", "access membership", "daemon existing_data", "follow",
-            "monitoring", "admin ports", "commands start", "dev", "command_line",
+            "monitoring", "admin ports", "start",
         ],
         exceptions: &[],
     }),
+    ("server/zkd/src/main.rs", Rules { layers: &["commands", "dev", "command_line"], exceptions: &[] }),
     ("cli/src/lib.rs", Rules {
-        layers: &["common_args exit output", "reach", "observe znodes", "operate", "args"],
+        layers: &["common_args exit output", "reach", "backups", "observe znodes", "operate", "args"],
         exceptions: &[],
     }),
     ("operator/controller/src/main.rs", Rules {
@@ -52,7 +53,7 @@ const RULES: [(&str, Rules); 7] = [
     }),
     ("operator/controller/src/ensemble.rs", Rules {
         layers: &[
-            "claims", "restore", "observe", "earlier_releases", "plan", "build", "act", "status", "reconcile",
+            "claims", "initial_data", "observe", "earlier_releases", "plan", "build", "act", "status", "reconcile",
         ],
         exceptions: &[],
     }),

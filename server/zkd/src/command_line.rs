@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::commands::Command;
-use crate::config::{Arguments, FOLLOW_KEY};
 use crate::dev;
+use zkd::config::{Arguments, FOLLOW_KEY};
 
 /// A coordination service that speaks Apache ZooKeeper's client protocol.
 #[derive(Debug, Clone, Parser)]

@@ -23,10 +23,10 @@ use self::backups::{archive_log, backup, latest, list, prune, replay, restore, s
 use self::disk::{inspect, recover};
 use self::probes::{check, reach, status};
 use self::zookeeper::{export, import, tail};
-use crate::config;
-use crate::existing_data::stopped_member::InspectError;
+use zkd::config;
+use zkd::existing_data::stopped_member::InspectError;
 
-pub use report::{Artifact, Failure, Reason, Report};
+use report::Report;
 
 /// The one-shot commands of `zkd`.
 #[derive(Debug, Clone, Subcommand)]

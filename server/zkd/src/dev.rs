@@ -28,8 +28,8 @@ use tokio_util::sync::CancellationToken;
 use self::directory::Directory;
 use self::ensemble::Ensemble;
 pub use self::options::Options;
-use crate::process::shutdown;
-use crate::sockets;
+use zkd::process::shutdown;
+use zkd::sockets;
 
 /// Runs an ensemble until a signal stops it. Its processes have ended and its data is deleted when this returns.
 ///

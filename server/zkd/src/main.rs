@@ -1,4 +1,10 @@
-//! The server binary.
+//! The program `zkd`: it runs the daemon of `server/daemon`, a one-shot command, or a throwaway ensemble.
+
+mod command_line;
+mod commands;
+mod dev;
+#[cfg(test)]
+mod released;
 
 use std::env;
 use std::fs::File;
@@ -10,11 +16,12 @@ use std::process::{Command, ExitCode};
 use anyhow::Context as _;
 use clap::Parser as _;
 use zkd::access::kerberos;
-use zkd::command_line::{Action, CommandLine};
 use zkd::config::{Arguments, Ensemble};
 use zkd::process::shutdown::StopReason;
 use zkd::process::{logging, memory, open_files};
-use zkd::{commands, dev, start};
+use zkd::start;
+
+use command_line::{Action, CommandLine};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -16,7 +16,6 @@ mod order;
 mod permissions;
 mod protocol;
 mod quotas;
-mod released;
 mod revocation;
 mod sasl;
 mod server;

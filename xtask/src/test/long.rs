@@ -28,9 +28,9 @@ const CLUSTER: &str =
 pub const STAGES: [Long; 35] = [
     long(Features, 5, "", "xtask/features/ server/zkd/Cargo. operator/controller/Cargo."),
     long(Fuzz, 5, SERVER, "fuzz/ server/consensus/src/hostile server/storage/src/hostile server/storage/src/log/hostile
-        server/tree/src/hostile server/zkd/src/hostile server/zkd/src/tls/hostile server/zookeeper-files/src/hostile
+        server/tree/src/hostile server/daemon/src/hostile server/daemon/src/tls/hostile server/zookeeper-files/src/hostile
         server/zookeeper-peer/src/hostile server/key-stores/src/hostile"),
-    long(Macos, 7, "server/ client/ cli/ operator/api/ e2e/cluster/ xtask/src/", "testing/kit/src/cross server/zkd/src/process
+    long(Macos, 7, "server/ client/ cli/ operator/api/ e2e/cluster/ xtask/src/", "testing/kit/src/cross server/daemon/src/process
         server/storage/src/disk/real server/net/src/local_socket server/zkd/Cargo. cli/Cargo. xtask/Cargo."),
     long(Arm64, 9, SERVER, "testing/kit/src/cross server/zkd/tests/members/arm64"),
     long(LifeCycle, 2, "e2e/cluster/ e2e/kubernetes/", "e2e/cluster/src/cluster e2e/cluster/src/inside e2e/cluster/src/supervisor xtask/src/local
@@ -60,17 +60,17 @@ pub const STAGES: [Long; 35] = [
         operator/api/tests/refusals/ charts/zke/ examples/compose e2e/tests/operations e2e/tests/ensemble e2e/tests/pods
         e2e/tests/fields docs/tasks/subchart cli/src/operate/backup/by_pod cli/src/reach/unmanaged"),
     long(Tasks, 13, CLUSTER, "operator/controller/src/backup operator/controller/src/schedule operator/controller/src/job
-        server/zkd/src/monitoring/metrics cli/src/observe cli/src/reach cli/src/backups cli/tests/zke e2e/tests/documents e2e/tests/backup
+        server/daemon/src/monitoring/metrics cli/src/observe cli/src/reach cli/src/backups cli/tests/zke e2e/tests/documents e2e/tests/backup
         e2e/tests/monitoring docs/getting-started/first-ensemble docs/reference/backups docs/reference/cli docs/runbook
         docs/tasks/back-up docs/tasks/certificates docs/tasks/check-backups docs/tasks/delete docs/tasks/hibernate
         docs/tasks/monitor docs/tasks/operator docs/tasks/restarts docs/tasks/restore-new docs/tasks/revert docs/tasks/scale
         docs/tasks/schedule-backups docs/tasks/troubleshoot docs/tasks/update"),
     long(Restores, 12, CLUSTER, "operator/plan/src/restore operator/controller/src/restore operator/controller/src/job
-        operator/controller/src/ensemble/initial_data cli/src/operate/restore server/backups/ server/zkd/src/admin
+        operator/controller/src/ensemble/initial_data cli/src/operate/restore server/backups/ server/daemon/src/admin
         server/zkd/src/commands/backups/restore server/zkd/src/commands/backups/subtree server/zkd/src/commands/backups/verify e2e/tests/restore
         docs/tasks/restore docs/tasks/buckets docs/tasks/back-up docs/tasks/tls.md"),
     long(Memory, 20, CLUSTER, "server/consensus/src/space server/consensus/src/leadership/growth server/tree/src/state/growth
-        server/tree/src/collections server/zkd/src/process/memory server/zkd/src/process/container e2e/clients/fill
+        server/tree/src/collections server/daemon/src/process/memory server/daemon/src/process/container e2e/clients/fill
         e2e/tests/memory"),
     long(AddOns, 20, CLUSTER, "operator/plan/src/replace operator/plan/src/recover operator/plan/src/certificates
         operator/controller/src/access operator/controller/src/certificates operator/controller/src/recovery
@@ -81,19 +81,19 @@ pub const STAGES: [Long; 35] = [
         docs/tasks/migrate-kubernetes docs/tasks/network-policies docs/tasks/recover docs/tasks/replace-disk.md
         docs/tasks/tls.md docs/tasks/users.md docs/tasks/volumes"),
     long(TakeOver, 25, CLUSTER, "server/zookeeper-peer/ server/zookeeper-files/src/directory/tail server/wire/src/transaction
-        server/tree/src/entries/follow server/tree/src/state/follow server/zkd/src/monitoring/metrics/follow
-        server/consensus/src/handle/follow server/admin/src/follow server/zkd/src/follow server/zkd/src/ports/client_ports
+        server/tree/src/entries/follow server/tree/src/state/follow server/daemon/src/monitoring/metrics/follow
+        server/consensus/src/handle/follow server/admin/src/follow server/daemon/src/follow server/daemon/src/ports/client_ports
         server/config/src/follow server/zkd/src/commands/zookeeper/tail operator/api/src/ensemble/follow operator/controller/src/pod/follow
         operator/controller/src/ensemble/status/follow cli/src/operate/take_over cli/tests/take_over docs/tasks/take-over"),
     long(Pravega, 14, CLUSTER, "operator/controller/src/pravega e2e/tests/pravega e2e/solr/ docs/tasks/pravega"),
     long(Kerberos, 16, CLUSTER, "operator/api/src/ensemble/auth server/front/src/auth/sasl
-        server/front/src/connection/credentials server/zkd/src/access server/config/src/kerberos
+        server/front/src/connection/credentials server/daemon/src/access server/config/src/kerberos
         server/front/src/auth/kerberos operator/controller/src/pod/kerberos xtask/src/image/kerberos e2e/tests/kerberos
         e2e/kafka/ docs/tasks/kerberos"),
     long(Dockerfile, 13, CLUSTER, "Dockerfile .dockerignore xtask/src/image e2e/cluster/src/image e2e/tests/dockerfile
         docs/getting-started/install"),
     long(ClickHouse, 5, SERVER, "server/wire/src/keeper server/front/src/requests/keeper
-        server/tree/src/state/transaction/keeper server/zkd/src/existing_data/keeper_node e2e/tests/clickhouse
+        server/tree/src/state/transaction/keeper server/daemon/src/existing_data/keeper_node e2e/tests/clickhouse
         docs/tasks/clickhouse"),
     long(Pulsar, 2, SERVER, "server/front/src/connection/reads e2e/pulsar/ e2e/tests/pulsar"),
     long(Simulation, 9, SERVER, "server/tree/src/ server/storage/src/ server/consensus/ server/front/ testing/sim/
@@ -106,10 +106,10 @@ pub const STAGES: [Long; 35] = [
         server/zkd/src/commands/backups/archive_log"),
     long(Differences, 1, SERVER, "server/wire/src/ server/tree/src/ server/front/ testing/differential/
         xtask/src/differences"),
-    long(Migration, 1, SERVER, "server/zookeeper-files/ server/tree/src/migration server/zkd/src/existing_data
+    long(Migration, 1, SERVER, "server/zookeeper-files/ server/tree/src/migration server/daemon/src/existing_data
         server/zkd/src/commands/zookeeper/import server/zkd/src/commands/zookeeper/export server/zkd/tests/archive/zookeeper
         server/zkd/tests/archive/beside_zookeeper xtask/src/migration"),
-    long(Console, 3, "server/zkd/src/monitoring", "server/console/ server/zkd/tests/console testing/browser/
+    long(Console, 3, "server/daemon/src/monitoring", "server/console/ server/zkd/tests/console testing/browser/
         xtask/src/console"),
     long(Gaps, 2, SERVER, "server/consensus/src/raft server/consensus/src/elections server/consensus/src/leadership
         testing/bench/src/ xtask/src/gaps"),
@@ -118,9 +118,9 @@ pub const STAGES: [Long; 35] = [
         server/consensus/src/history server/consensus/src/handle/histories server/consensus/src/snapshots/continuity
         server/zkd/tests/archive/lost_writes
         server/zkd/src/commands/disk/directories server/zkd/src/commands/probes/check server/zkd/tests/archive/sudo
-        server/zkd/src/config/image_volumes server/zkd/src/files/writable"),
+        server/daemon/src/config/image_volumes server/daemon/src/files/writable"),
     long(Hosts, 8, "server/ client/ cli/src/ testing/torture/src/network docs/tasks/", "packaging/ cli/tests/hosts
-        server/zkd/src/process/readiness server/zkd/src/commands/disk/directories server/zkd/src/commands/disk/recover
+        server/daemon/src/process/readiness server/zkd/src/commands/disk/directories server/zkd/src/commands/disk/recover
         docs/tasks/systemd docs/tasks/replace-disk-zoo-cfg docs/tasks/recover docs/tasks/migrate.md"),
     long(Release, 1, "charts/ CHANGELOG", "xtask/src/release xtask/src/image xtask/tests/release xtask/tests/registry
         docs/internals/release packaging/"),

@@ -106,7 +106,7 @@ mod tests {
         let kerberos = "server/config/src/kerberos.rs";
         for commits in 0..STAGES.len() {
             let of = |file| chosen(&change(&["Cargo.lock", kerberos, file], 20), &history::empty(), commits);
-            assert!(of("server/zkd/src/lib.rs").contains(&Kerberos));
+            assert!(of("server/daemon/src/lib.rs").contains(&Kerberos));
             for file in [
                 "server/tree/src/entries/level.rs",
                 "crds/a",

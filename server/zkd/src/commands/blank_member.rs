@@ -18,7 +18,7 @@ use zke_tree::{EnsembleId, MemberId};
 
 use super::member::{MemberTarget, runtime, status, within};
 use super::report::{Failure, Outcome, Reason};
-use crate::admin::CHUNK_BYTES;
+use zkd::admin::CHUNK_BYTES;
 
 /// Queued messages between the writer of the archive and the connection.
 const CHUNKS_WAITING_MAX: usize = 4;

@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use tokio::runtime::Builder;
 
-use crate::process::shutdown;
+use zkd::process::shutdown;
 
 const PREFIX: &str = "zkd-dev-";
 

@@ -16,7 +16,7 @@ use super::member::Member;
 use super::options::Options;
 use super::process::Process;
 use super::question::Question;
-use crate::access::kerberos;
+use zkd::access::kerberos;
 
 /// The filter if `RUST_LOG` is not set. The log shares a terminal with the output of tests.
 const LOG_FILTER: &str = "warn,openraft=error";

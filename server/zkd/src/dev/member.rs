@@ -21,9 +21,9 @@ use zke_wire::SessionId;
 
 use super::marks::Marks;
 use super::question::Question;
-use crate::config::{self, ConfigError, Loaded, property};
-use crate::process::shutdown::StopReason;
-use crate::start;
+use zkd::config::{self, ConfigError, Loaded, property};
+use zkd::process::shutdown::StopReason;
+use zkd::start;
 
 /// The pause between two checks while an answer is pending. It is short, because each test waits for a start.
 const POLL: Duration = Duration::from_millis(2);

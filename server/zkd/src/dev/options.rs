@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 
-use crate::config::property;
+use zkd::config::property;
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {

@@ -18,7 +18,7 @@ use self::archiver::Archiver;
 use crate::commands::ReportTo;
 use crate::commands::member::{MemberTarget, runtime};
 use crate::commands::report::{Failure, Outcome, Reason, Report};
-use crate::process::shutdown;
+use zkd::process::shutdown;
 
 #[derive(Debug, Clone, Args)]
 pub struct ArchiveLog {

@@ -27,7 +27,7 @@ use super::state_stream::Stream;
 use crate::commands::ReportTo;
 use crate::commands::member::{MemberTarget, runtime, status};
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
-use crate::files::last_backup;
+use zkd::files::last_backup;
 use zke_backups::volume::{IfMissing, Volume, open_below, open_in};
 
 /// Maximum length of an archive's name. It leaves room for file name extensions.

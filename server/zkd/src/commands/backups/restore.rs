@@ -25,8 +25,8 @@ use crate::commands::blank_member::{ArchiveParams, BlankMember, Chunks};
 use crate::commands::disk::directories::{Directories, member_name};
 use crate::commands::report::{Failure, Outcome, Reason, Report};
 use crate::commands::{ReportTo, now_ms};
-use crate::config::LOG_SEGMENT_BYTES;
-use crate::membership::random_ensemble_id;
+use zkd::config::LOG_SEGMENT_BYTES;
+use zkd::membership::random_ensemble_id;
 
 #[derive(Debug, Clone, Args)]
 pub struct Restore {

@@ -15,10 +15,10 @@ use zke_storage::{ReadOnlyDisk, RealDisk, StorageError};
 
 use super::target_directory::{contains, expect_empty, is_same};
 use crate::commands::report::{Failure, Outcome, Reason, storage};
-use crate::config::{self, properties};
-use crate::existing_data::stopped_member::InspectError;
-use crate::files::text_file::BYTE_ORDER_MARK;
-use crate::membership::ALONE_NAME;
+use zkd::config::{self, properties};
+use zkd::existing_data::stopped_member::InspectError;
+use zkd::files::text_file::BYTE_ORDER_MARK;
+use zkd::membership::ALONE_NAME;
 
 /// More than the first line of a valid `myid`.
 const MYID_BYTES_MAX: u64 = 256;

@@ -18,7 +18,7 @@ use zke_tree::{Command, FollowStep, Proposal, WriteOp};
 
 use super::directories::Directories;
 use crate::commands::report::Outcome;
-use crate::existing_data::stopped_member::{InspectError, read_snapshot};
+use zkd::existing_data::stopped_member::{InspectError, read_snapshot};
 
 /// Entries are read from the files in pieces of this size.
 const ENTRIES_BYTES: usize = 4 << 20;

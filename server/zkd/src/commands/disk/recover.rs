@@ -8,8 +8,8 @@ use zke_storage::{DiskState, Identity};
 use super::directories::StoppedServer;
 use crate::commands::ReportTo;
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
-use crate::existing_data::stopped_member::replayed;
-use crate::membership::random_ensemble_id;
+use zkd::existing_data::stopped_member::replayed;
+use zkd::membership::random_ensemble_id;
 
 #[derive(Debug, Clone, Args)]
 pub struct Recover {

@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use tracing::Level;
 use zke_net::causes::chain;
 
-use crate::access::{Access, AccessError};
-use crate::config::{self, Config, Report};
-use crate::follow;
-use crate::membership::Membership;
-use crate::tls::{StoreError, TlsError};
+use zkd::access::{Access, AccessError};
+use zkd::config::{self, Config, Report};
+use zkd::follow;
+use zkd::membership::Membership;
+use zkd::tls::{StoreError, TlsError};
 
 #[derive(Debug, Clone, Args)]
 pub struct Check {

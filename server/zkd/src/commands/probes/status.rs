@@ -16,10 +16,10 @@ use zke_admin::v1::admin_client::AdminClient;
 use zke_net::local_socket;
 use zke_storage::disk::links;
 
-use crate::admin::ADMIN_SOCKET;
-use crate::config::Arguments;
-use crate::existing_data::neighbours::SRVR_BYTES_MAX;
-use crate::sockets;
+use zkd::admin::ADMIN_SOCKET;
+use zkd::config::Arguments;
+use zkd::existing_data::neighbours::SRVR_BYTES_MAX;
+use zkd::sockets;
 
 /// Time limit for the connection, and again for the answer. Docker waits 30 s for a health check by default.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -45,11 +45,11 @@ pub(crate) fn print(answer: Result<String>) -> ExitCode {
 /// Returns the answer of a server that accepts writes, or follows ZooKeeper.
 fn ask(arguments: &Arguments) -> Result<String> {
     if let Some(file) = arguments.config.as_ref().filter(|file| file.is_file())
-        && let Ok(layout) = crate::config::layout(file)
+        && let Ok(layout) = zkd::config::layout(file)
     {
         links::check(&layout.data_dir.join("myid")).context("cannot read myid")?;
     }
-    let config = crate::config::load(arguments)?.config;
+    let config = zkd::config::load(arguments)?.config;
     let port = config.clients.filter(|_| !config.security.requires_tls);
     let address = port.as_ref().map(|port| {
         let host = port.host.as_ref().filter(|host| !host.is_unspecified());

@@ -20,7 +20,7 @@ use crate::commands::ReportTo;
 use crate::commands::disk::directories::{Directories, StoppedServer, owner_advice};
 use crate::commands::disk::target_directory::expect_empty;
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
-use crate::existing_data::stopped_member::{InspectError, replayed};
+use zkd::existing_data::stopped_member::{InspectError, replayed};
 
 /// The limits of the path "", which ZooKeeper refuses when it loads a snapshot.
 const ROOT_QUOTA: &str = "/zookeeper/quota/zookeeper_limits";

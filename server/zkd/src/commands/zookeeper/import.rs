@@ -22,8 +22,8 @@ use crate::commands::backups::restore::because;
 use crate::commands::blank_member::{ArchiveParams, BlankMember, Chunks};
 use crate::commands::disk::directories::{Directories, member_name};
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
-use crate::config::LOG_SEGMENT_BYTES;
-use crate::membership::random_ensemble_id;
+use zkd::config::LOG_SEGMENT_BYTES;
+use zkd::membership::random_ensemble_id;
 
 /// Bytes that are encoded before they are sent.
 const STEP_BYTES: usize = 256 << 10;

@@ -9,7 +9,7 @@ use zke_net::causes::chain;
 use zke_zookeeper_files::{Directory, DirectoryError, Position, Progress, Restored, restore_snapshot_file};
 
 use crate::commands::report::{Failure, Outcome, Reason};
-use crate::config::zookeeper_layout;
+use zkd::config::zookeeper_layout;
 
 /// The location of the files of one server.
 #[derive(Debug, Clone)]

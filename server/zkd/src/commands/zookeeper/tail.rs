@@ -26,7 +26,7 @@ pub struct Tail {
 impl Tail {
     fn paths(&self) -> Result<Vec<PathBuf>> {
         let Some(file) = &self.config else { return Ok(self.paths.clone()) };
-        let layout = crate::config::zookeeper_layout(file)?;
+        let layout = zkd::config::zookeeper_layout(file)?;
         Ok([layout.data_dir].into_iter().chain(layout.log_dir).collect())
     }
 

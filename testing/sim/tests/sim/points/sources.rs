@@ -12,8 +12,13 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// The folders whose code changes disks, from the root of the repository.
-const SOURCES: [&str; 4] =
-    ["server/storage/src", "server/backups/src", "server/consensus/src", "server/zkd/src"];
+const SOURCES: [&str; 5] = [
+    "server/storage/src",
+    "server/backups/src",
+    "server/consensus/src",
+    "server/daemon/src",
+    "server/zkd/src",
+];
 /// The folder in which only disks have methods with these names.
 const STRICT: &str = "server/storage/src";
 const TRAITS: &str = "server/storage/src/disk.rs";

@@ -14,10 +14,10 @@ use zke_tree::{
     EnsembleId, RestoreBatch, RestoreNode, RestoreRequest, RestoreStop, SUBTREE_LEVEL, SnapshotNode,
 };
 
-use crate::admin::CHUNK_BYTES;
 use crate::commands::blank_member::BlankMember;
 use crate::commands::member::{runtime, status, within};
 use crate::commands::report::{Failure, Outcome, Reason};
+use zkd::admin::CHUNK_BYTES;
 
 /// Time limit for one batch: longer than the member waits for the ensemble.
 const BATCH_DEADLINE: Duration = Duration::from_secs(60);

@@ -9,9 +9,9 @@ use zke_storage::disk::links;
 
 use super::{as_server, is_own};
 use crate::commands::disk::target_directory::is_same;
-use crate::config::{Config, Ensemble, Report, read_myid};
-use crate::existing_data::old_data;
-use crate::files::writable::expect_writable;
+use zkd::config::{Config, Ensemble, Report, read_myid};
+use zkd::existing_data::old_data;
+use zkd::files::writable::expect_writable;
 
 pub(super) fn check(config: &Config, report: &mut Report) {
     if !config.data_dir.exists() {

@@ -1,8 +1,8 @@
 //! Finds a port that a configuration uses twice. Binds nothing and resolves no name, because the server may be running,
 //! or on another machine.
 
-use crate::config::{Config, Listen, Report};
-use crate::membership::Membership;
+use zkd::config::{Config, Listen, Report};
+use zkd::membership::Membership;
 
 pub(super) fn check(config: &Config, report: &mut Report) {
     let peers = Membership::of(config).peer_address().map(|(listen, _)| listen);

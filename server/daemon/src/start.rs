@@ -65,7 +65,7 @@ pub fn run(loaded: Loaded) -> anyhow::Result<StopReason> {
 }
 
 /// Like [`run`]. Calls `prepare` on the runtime of the listeners, before the first client is admitted.
-pub(crate) fn run_with(loaded: Loaded, prepare: impl FnOnce(&Arc<Clients>)) -> anyhow::Result<StopReason> {
+pub fn run_with(loaded: Loaded, prepare: impl FnOnce(&Arc<Clients>)) -> anyhow::Result<StopReason> {
     abort_on_panic();
     let Loaded { config, warnings } = loaded;
     logging::set_filter(config.log_filter.as_deref());

@@ -5,13 +5,13 @@
 use std::path::Path;
 use std::{fs, io};
 
-pub(crate) use zke_config::properties::{is_space, lines};
+pub use zke_config::properties::{is_space, lines};
 
-pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The way to read a file that is not valid UTF-8. Java has one for each kind of file.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum NotUtf8 {
+pub enum NotUtf8 {
     /// The whole file is Latin-1, as for `java.util.Properties`.
     Latin1,
     /// Invalid bytes become U+FFFD, as for JAAS.
@@ -22,7 +22,7 @@ pub(crate) enum NotUtf8 {
 ///
 /// # Errors
 /// Those of the file system, and [`io::ErrorKind::InvalidData`] for an encoding that ZooKeeper cannot read either.
-pub(crate) fn read(path: &Path, not_utf8: NotUtf8) -> io::Result<String> {
+pub fn read(path: &Path, not_utf8: NotUtf8) -> io::Result<String> {
     decode(&fs::read(path)?, not_utf8)
 }
 

@@ -1,4 +1,5 @@
 //! The daemon: it serves clients, probes and administrators, and is a member of the ensemble.
+//! The program, with its commands for backups and disks, is in `server/zkd`.
 //!
 //! The path of a client: [`ports::listener`] accepts the connection, [`ports::accept`] does TLS and passes the
 //! connection to `server/front`, on one of the threads of [`process::workers`].
@@ -7,18 +8,15 @@
 #![recursion_limit = "256"]
 
 pub mod access;
-mod admin;
-pub mod command_line;
-pub mod commands;
+pub mod admin;
 pub mod config;
 pub mod daemon;
-pub mod dev;
-mod existing_data;
-mod files;
-mod follow;
+pub mod existing_data;
+pub mod files;
+pub mod follow;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
-mod membership;
+pub mod membership;
 pub mod monitoring;
 pub mod ports;
 pub mod process;

@@ -26,7 +26,7 @@ pub struct Arguments {
 }
 
 /// Parses `name=value`. As for a JVM, a name alone is a property without a value.
-pub(crate) fn property(text: &str) -> Result<(String, String), String> {
+pub fn property(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').unwrap_or((text, ""));
     if name.is_empty() {
         Err("the name of the property is missing: write -Dname=value".to_owned())

@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 use clap::CommandFactory as _;
-use zkd::command_line::CommandLine;
 use zke_keys::{Effect, KEYS};
 use zke_releases::Interface;
+
+use crate::command_line::CommandLine;
 
 #[test]
 fn released_commands_and_flags_still_exist() -> Result<()> {

@@ -35,7 +35,7 @@ const OWNED: [(&[&str], &str); 5] = [
 
 /// Returns the configuration of the member `number`. `addresses` has lines of a `zoo.cfg`, and `properties` are the
 /// user's.
-pub(crate) fn load(
+pub fn load(
     number: usize,
     data_dir: &Path,
     addresses: &str,

@@ -36,10 +36,10 @@ use zke_net::tls::PeerInfo;
 use zke_storage::DiskState;
 use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
 
-pub(crate) use archives::CHUNK_BYTES;
+pub use archives::CHUNK_BYTES;
 pub(crate) use front::Front;
 pub(crate) use reset::Reset;
-pub(crate) use socket::ADMIN_SOCKET;
+pub use socket::ADMIN_SOCKET;
 
 use crate::config::Listen;
 use crate::follow::report::{self, Paths};

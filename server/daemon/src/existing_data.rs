@@ -3,7 +3,7 @@
 pub(crate) mod chart_volume;
 pub(crate) mod conversion;
 pub mod keeper_node;
-pub(crate) mod neighbours;
-pub(crate) mod old_data;
+pub mod neighbours;
+pub mod old_data;
 pub(crate) mod recovery;
-pub(crate) mod stopped_member;
+pub mod stopped_member;

@@ -80,7 +80,7 @@ impl Access {
     }
 
     /// Reads the same files as [`Access::load`], in a process that lacks the [variables](kerberos::environment) for Kerberos.
-    pub(crate) fn check(security: &Security) -> Result<(), AccessError> {
+    pub fn check(security: &Security) -> Result<(), AccessError> {
         Self::of(security, Sources::load(security)?)?;
         kerberos::check(security)
     }

@@ -24,7 +24,7 @@ use zke_tree::MemberId;
 use super::{ensemble_id, refused};
 
 /// The bytes of data in one gRPC message. Members refuse a restore with longer messages.
-pub(crate) const CHUNK_BYTES: usize = 256 << 10;
+pub const CHUNK_BYTES: usize = 256 << 10;
 /// Queued messages between the thread and the connection: enough to keep both busy.
 const CHUNKS_WAITING_MAX: usize = 4;
 /// Time limit for one message of a caller, in either direction. A caller whose volume hangs for longer is disconnected.

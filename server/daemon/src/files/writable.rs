@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 
 /// Checks that this thread's user can use `dir` and the server's files in it, or can create it.
-pub(crate) fn expect_writable(dir: &Path) -> Result<()> {
+pub fn expect_writable(dir: &Path) -> Result<()> {
     let rights = Access::READ_OK | Access::WRITE_OK;
     let path = Path::new(".").join(dir);
     let mut folders = path.ancestors().map(|path| access(path, rights | Access::EXEC_OK));

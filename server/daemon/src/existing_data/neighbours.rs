@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_millis(1_500);
 /// them. The time is short, because ZooKeeper's election port serves one new connection at a time.
 const HOLD: Duration = Duration::from_millis(300);
 /// Maximum size of the answer to `srvr`, which has about 300 bytes.
-pub(crate) const SRVR_BYTES_MAX: u64 = 4_096;
+pub const SRVR_BYTES_MAX: u64 = 4_096;
 
 /// The servers in this server's file.
 pub(crate) struct Neighbours {

@@ -13,7 +13,7 @@ use zke_storage::disk::owner::{self, Owner};
 const FILE: &str = "last-backup";
 
 /// Records that a backup has just succeeded.
-pub(crate) fn record(data_dir: &Path) -> io::Result<()> {
+pub fn record(data_dir: &Path) -> io::Result<()> {
     let directory = links::open_directory(data_dir)?;
     let unfinished = format!("{FILE}-{:x}.tmp", rand::random::<u64>());
     let mut file = owner::create_file(&directory, &unfinished, Owner::of_disk(&directory))?;
@@ -24,6 +24,6 @@ pub(crate) fn record(data_dir: &Path) -> io::Result<()> {
 }
 
 /// Returns the recorded time in seconds since 1970, if there is one.
-pub(crate) fn seconds(data_dir: &Path) -> Option<u64> {
+pub fn seconds(data_dir: &Path) -> Option<u64> {
     std::fs::read_to_string(data_dir.join(FILE)).ok()?.trim().parse().ok()
 }

@@ -35,7 +35,7 @@ pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
 
 /// Chooses among the addresses of a name: IPv4 first, as Java does. The system lists `::1` first for `localhost`, but
 /// clients of `127.0.0.1` could not connect to that address.
-pub(crate) fn preferred(found: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
+pub fn preferred(found: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
     found.min_by_key(SocketAddr::is_ipv6)
 }
 

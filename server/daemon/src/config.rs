@@ -7,7 +7,7 @@
 
 mod arguments;
 mod check;
-pub(crate) mod dev;
+pub mod dev;
 mod image_volumes;
 mod official_image;
 mod other_images;
@@ -21,7 +21,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 pub use arguments::Arguments;
-pub(crate) use arguments::property;
+pub use arguments::property;
 pub use check::{Report, check, check_image};
 pub use zke_config::*;
 pub use zke_wire::{Address, Host, Listen, Role, Server, ServerId};
@@ -57,16 +57,16 @@ pub fn load(arguments: &Arguments) -> Result<Loaded, ConfigError> {
 }
 
 /// Reads only the directories of a configuration.
-pub(crate) fn layout(file: &Path) -> Result<Layout, ConfigError> {
+pub fn layout(file: &Path) -> Result<Layout, ConfigError> {
     Layout::of(file, &read_text(file)?, variables())
 }
 
 /// Like [`layout`], for the file of an Apache ZooKeeper, to which the variables of zkd do not apply.
-pub(crate) fn zookeeper_layout(file: &Path) -> Result<Layout, ConfigError> {
+pub fn zookeeper_layout(file: &Path) -> Result<Layout, ConfigError> {
     Layout::of(file, &read_text(file)?, std::iter::empty())
 }
 
-pub(crate) fn variables() -> impl Iterator<Item = (String, String)> {
+pub fn variables() -> impl Iterator<Item = (String, String)> {
     env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
@@ -152,7 +152,7 @@ fn read_text(path: &Path) -> Result<String, ConfigError> {
         .map_err(|source| ConfigError::Read { path: path.to_owned(), source })
 }
 
-pub(crate) fn read_myid(data_dir: &Path) -> Result<String, ConfigError> {
+pub fn read_myid(data_dir: &Path) -> Result<String, ConfigError> {
     let path = data_dir.join("myid");
     text_file::read(&path, NotUtf8::Latin1).map_err(|source| ConfigError::ReadMyId { path, source })
 }

@@ -18,11 +18,11 @@ use crate::config::{
 use crate::tls::{TlsError, member};
 
 /// The member name of a standalone server.
-pub(crate) const ALONE_NAME: &str = "server";
+pub const ALONE_NAME: &str = "server";
 
 /// The ensemble that this process belongs to, and how its members identify each other.
 #[derive(Clone)]
-pub(crate) enum Membership {
+pub enum Membership {
     Alone,
     Servers {
         my_id: ServerId,
@@ -34,7 +34,7 @@ pub(crate) enum Membership {
 }
 
 impl Membership {
-    pub(crate) fn of(config: &Config) -> Membership {
+    pub fn of(config: &Config) -> Membership {
         match &config.ensemble {
             Members::Standalone => Membership::Alone,
             Members::Managed(managed) => Membership::Managed(Arc::new(managed.clone())),
@@ -122,7 +122,7 @@ impl Membership {
         }
     }
 
-    pub(crate) fn peer_address(&self) -> Option<(Listen, BindRetry)> {
+    pub fn peer_address(&self) -> Option<(Listen, BindRetry)> {
         let (host, port, retry) = match self {
             Membership::Alone => return None,
             Membership::Servers { my_id, servers, listening, .. } => {
@@ -135,7 +135,7 @@ impl Membership {
         Some((Listen { host, port }, retry))
     }
 
-    pub(crate) fn security(&self) -> Result<Security, TlsError> {
+    pub fn security(&self) -> Result<Security, TlsError> {
         Ok(match self {
             Membership::Servers { listening: PeerListenConfig { callers: Callers::Private, .. }, .. } => {
                 // `zke report` keeps the messages of this target.
@@ -162,7 +162,7 @@ impl Membership {
 }
 
 /// Returns the id of a new ensemble. It is never zero.
-pub(crate) fn random_ensemble_id() -> EnsembleId {
+pub fn random_ensemble_id() -> EnsembleId {
     EnsembleId(rand::random::<u128>().max(1).to_be_bytes())
 }
 

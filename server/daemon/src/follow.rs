@@ -41,7 +41,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Reads the certificates and the password for ZooKeeper, if the server follows one.
-pub(crate) fn check_files(config: &crate::config::Config) -> Result<()> {
+pub fn check_files(config: &crate::config::Config) -> Result<()> {
     if config.follow.is_some() { OldServers::load(config).map(drop) } else { Ok(()) }
 }
 

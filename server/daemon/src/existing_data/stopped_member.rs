@@ -33,7 +33,7 @@ pub enum InspectError {
 }
 
 /// Reads the newest snapshot, and applies the log after it, unless they conflict.
-pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> Result<State, InspectError> {
+pub fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> Result<State, InspectError> {
     let snapshots = SnapshotStore::open_read_only(disk.clone());
     let begun = snapshots.list()?.first().copied();
     let mut state = match begun {
@@ -71,7 +71,7 @@ pub(crate) fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> 
     Ok(state)
 }
 
-pub(crate) fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, InspectError> {
+pub fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, InspectError> {
     let flaw = |problem: &dyn fmt::Display| InspectError::Snapshot {
         last: last.index,
         problem: problem.to_string(),
