@@ -21,7 +21,7 @@ use crate::scenario::Scenario;
 pub const READY_LIMIT: Duration = Duration::from_secs(240);
 
 /// Time limit for a writer's progress. After its first 80 writes, about three are acknowledged per second.
-const WRITES_LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const WRITES_LIMIT: Duration = Duration::from_secs(120);
 
 /// An ensemble in a scenario's namespace.
 #[derive(Debug)]
@@ -308,7 +308,11 @@ fn judge(files: &[&PathBuf]) -> Result<(String, Duration)> {
         let reader = File::open(file).with_context(|| format!("open {}", file.display()))?;
         history.append(BufReader::new(reader)).with_context(|| format!("read {}", file.display()))?;
     }
-    let report = zke_check::check(&history, &Options::default());
+    judge_history(&history)
+}
+
+pub(crate) fn judge_history(history: &History) -> Result<(String, Duration)> {
+    let report = zke_check::check(history, &Options::default());
     ensure!(
         report.verdict() == Verdict::Right,
         "a correct server could not have produced this history:\n{report}"

@@ -10,6 +10,7 @@ pub mod firewall;
 pub mod old_servers;
 pub mod rules;
 pub mod scenario;
+pub mod steady_writer;
 
 pub use zke_cluster::{
     cgroup, cluster, go, host_link, image, inside, kubectl, network, node, packages, pki, preflight, upstream,

@@ -1,6 +1,6 @@
 //! The environment of a test on the local Kubernetes: the running cluster and a separate namespace.
 
-use std::cell::Cell;
+use std::cell::{Cell, LazyCell};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,7 +28,8 @@ pub struct Scenario {
     pub checkout: Checkout,
     pub cluster: Cluster,
     pub kubectl: Kubectl,
-    pub python: Python,
+    /// Prepared at the first use, because the quick tests need no Python.
+    pub python: LazyCell<Python>,
     pub namespace: String,
     /// `None` in a namespace that the test has not created.
     rules: Option<Rules>,
@@ -60,13 +61,14 @@ impl Scenario {
             bail!("the local cluster is not running; start it with `cargo xtask up --kubernetes`");
         }
         let kubectl = cluster.kubectl();
-        let python = Python::prepare(&progress)?;
+        let prepare: fn() -> Python =
+            || Python::prepare(&Progress::default()).expect("this test needs Python");
         let api = ApiProxy::start(&cluster)?;
         Ok(Self {
             checkout,
             cluster,
             kubectl,
-            python,
+            python: LazyCell::new(prepare),
             namespace: namespace.to_owned(),
             rules: None,
             api,

@@ -6,6 +6,7 @@ use zke_e2e::document::run_commands;
 use zke_e2e::ensemble::{Ensemble, images};
 use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
+use zke_e2e::steady_writer::SteadyWriter;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test"]
@@ -14,7 +15,7 @@ fn an_ensemble_is_created_scaled_updated_backed_up_and_restored() -> Result<()> 
     let scenario = Scenario::under("main-job", rules)?;
     let run = |command: &str| run_commands(&scenario, &[command.to_owned()]);
     let ensemble = Ensemble::create(&scenario, "quickstart", 1)?;
-    let mut writer = ensemble.start_writer("/load")?;
+    let mut writer = SteadyWriter::start(ensemble.service_address()?, "/load");
     writer.wait_for_writes(20)?;
 
     ensemble.scale(3)?;
@@ -33,18 +34,17 @@ fn an_ensemble_is_created_scaled_updated_backed_up_and_restored() -> Result<()> 
         images(&pods)
     );
     writer.wait_for_writes(20)?;
-    let journal = writer.finish()?;
+    let written = writer.finish()?;
 
     run("kubectl apply -f examples/backup.yaml")?;
     run("kubectl wait --for=condition=Ready zkb/first --timeout=5m")?;
     run("kubectl apply -f examples/restore.yaml")?;
     run("kubectl wait --for=condition=Ready zke/restored --timeout=5m")?;
-    println!("{}", Ensemble::existing(&scenario, "restored").verify("/load", &journal)?);
+    written.verify(&Ensemble::existing(&scenario, "restored").service_address()?)?;
 
     run("zke -e quickstart rm --recursive /load")?;
     run("zke -e quickstart restore first --in-place --yes")?;
-    println!("{}", ensemble.verify("/load", &journal)?);
-    Ok(())
+    written.verify(&ensemble.service_address()?)
 }
 
 #[test]

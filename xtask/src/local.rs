@@ -5,11 +5,13 @@ use std::io::ErrorKind;
 
 use anyhow::{Context, Result, ensure};
 use zke_cluster::cluster::Cluster;
-use zke_cluster::inside::Machine;
-use zke_cluster::{go, packages, preflight, upstream};
+use zke_cluster::inside::{Machine, PAUSE, VOLUMES};
+use zke_cluster::{packages, preflight, upstream};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::find;
 use zke_kit::progress::Progress;
+
+use crate::image::quick;
 
 /// Checks the machine and installs missing packages.
 pub fn prepare(checkout: &Checkout, progress: &Progress) -> Result<()> {
@@ -23,7 +25,7 @@ pub fn parts(checkout: &Checkout, progress: &Progress) -> Result<Machine> {
     prepare(checkout, progress)?;
     Ok(Machine {
         kubernetes: upstream::kubernetes(checkout, progress)?,
-        go: go::programs(checkout, progress)?,
+        programs: quick::compile(checkout, &[VOLUMES, PAUSE], progress)?,
         etcd: find("etcd").context("find etcd")?,
         containerd: find("containerd").context("find containerd")?,
         snapshotter: preflight::snapshotter(&checkout.path("target"))?.to_owned(),

@@ -11,12 +11,12 @@ use std::thread;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use zke_cluster::cluster::Cluster;
+use zke_cluster::inside::{PAUSE, VOLUMES};
 use zke_cluster::kubectl::client_address;
-use zke_cluster::{go, preflight, upstream};
-use zke_e2e::clients;
+use zke_cluster::session::Session;
+use zke_cluster::upstream;
 use zke_kit::checkout::{Checkout, key};
 use zke_kit::progress::{Progress, Step};
-use zke_kit::python::Python;
 
 use crate::image::{self, Images, OPERATOR, SERVER, quick};
 use crate::local;
@@ -34,9 +34,6 @@ const LEASE: &str = "lease.durationSeconds=8,lease.renewDeadlineSeconds=6,lease.
 /// A higher CPU request for the operator, whose build is not optimised here. With the chart's request, it gets so
 /// little CPU time on a busy machine that it loses its Lease.
 const CPU_REQUEST: &str = "resources.requests.cpu=500m";
-
-/// The memory that is needed to compile Rust and Go at the same time. Each compiler needs up to 3 GB.
-const BOTH_COMPILERS_MIB: u64 = 7 * 1024;
 
 #[derive(Args, Debug, Default)]
 pub struct Options {
@@ -104,7 +101,6 @@ Go on with:
 /// Uses the local Kubernetes, and starts it unless it is running.
 pub fn up_here(checkout: &Checkout, progress: &Progress) -> Result<()> {
     let (images, helm) = build(checkout, progress)?;
-    let python = Python::prepare(progress)?;
     let cluster = local::cluster_up(checkout, progress)?;
     let _lock = cluster.lock()?;
     progress.step("import the images", |_| {
@@ -117,36 +113,22 @@ pub fn up_here(checkout: &Checkout, progress: &Progress) -> Result<()> {
     // This machine has a route to the Service.
     let hosts = client_address(&access.kubectl.json("get service quickstart-client")?)?;
     write_env(checkout, &access, &hosts)?;
-    let session = progress.step("a client session from this machine", |_| {
-        clients::script(checkout, &python, "hello.py").arg(&hosts).output()
-    })?;
+    let session = progress
+        .step("a client session from this machine", |_| Session::retrying(&hosts, Session::say_hello))?;
     if Plain(checkout).is_running()? {
         progress.say("the members without Kubernetes are still running; `cargo xtask down` stops them too");
     }
-    progress.say(&closing_message(session.trim(), &access.kubectl.run("get zke quickstart")?));
+    progress.say(&closing_message(&session, &access.kubectl.run("get zke quickstart")?));
     Ok(())
 }
 
-/// Builds the images, the command line, the programs of the local Kubernetes, and Helm.
-///
-/// With enough memory for both compilers, Rust and Go are compiled at the same time: Cargo often
-/// waits for one large crate and leaves a core idle.
+/// Builds the images, the command line and the programs of the local Kubernetes. Meanwhile, it gets Kubernetes and Helm.
 pub fn build(checkout: &Checkout, progress: &Progress) -> Result<(Images, PathBuf)> {
     local::prepare(checkout, progress)?;
-    let images = || image::describe(&quick::compile(checkout, &[SERVER, OPERATOR, COMMAND_LINE], progress)?);
-    let programs = || {
-        go::programs(checkout, progress)?;
-        upstream::kubernetes(checkout, progress)?;
-        Python::prepare(progress)?;
-        upstream::helm(checkout, progress)
-    };
-    if preflight::memory_mib().unwrap_or(0) < BOTH_COMPILERS_MIB {
-        let helm = programs()?;
-        return Ok((images()?, helm));
-    }
+    let programs = [SERVER, OPERATOR, COMMAND_LINE, VOLUMES, PAUSE];
     thread::scope(|scope| {
-        let images = scope.spawn(images);
-        let helm = programs();
+        let images = scope.spawn(|| image::describe(&quick::compile(checkout, &programs, progress)?));
+        let helm = upstream::kubernetes(checkout, progress).and_then(|_| upstream::helm(checkout, progress));
         let images = images.join().unwrap_or_else(|_| Err(anyhow!("the thread that builds images panicked")));
         Ok((images?, helm?))
     })

@@ -19,7 +19,7 @@ use zke_kit::wait::wait_for;
 
 use crate::control_plane::{self, ADMIN_KUBECONFIG};
 use crate::image::Image;
-use crate::inside::Machine;
+use crate::inside::{Machine, PAUSE, VOLUMES};
 use crate::kubectl::{Kubectl, condition};
 use crate::network::{NODES, NodeNumber};
 use crate::node::{self, containerd_socket};
@@ -117,7 +117,7 @@ impl Cluster {
         host_link::ensure(pid)?;
         progress.step("API server answers", |_| self.wait_for_api())?;
         self.kubectl().apply(STORAGE).context("set up the storage classes")?;
-        let pause = Image::pause(&machine.go.join("pause"))?;
+        let pause = Image::pause(&machine.programs.join(PAUSE))?;
         self.import(&pause)?;
         progress.step("three nodes are Ready", |step| self.wait_for_nodes(step))
     }
@@ -233,7 +233,9 @@ impl Cluster {
         }
         let text = serde_json::to_vec_pretty(machine).context("encode machine.json")?;
         fs::write(self.state.join("machine.json"), text).context("write machine.json")?;
-        // Use a copy, because Cargo may replace the original at any time.
+        // Use copies, because Cargo may replace the originals at any time.
+        fs::copy(machine.programs.join(VOLUMES), self.state.join(VOLUMES))
+            .context("copy the volume driver")?;
         let program = self.state.join("supervisor");
         fs::copy("/proc/self/exe", &program).context("copy this program for the cluster's first process")?;
         // Use a separate session, so that an interrupt from this terminal does not end the cluster.

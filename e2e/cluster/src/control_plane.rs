@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::inside::{GO, KUBERNETES, LOCAL};
+use crate::inside::{KUBERNETES, LOCAL, VOLUMES};
 use crate::network::{API_PORT, CONTROL_PLANE, SERVICES};
 use crate::pki::write_kubeconfig;
 use crate::supervisor::Component;
@@ -129,14 +129,8 @@ pub(crate) fn later_components() -> Vec<Component> {
     let provisioner = Component {
         name: "volumes-provision".to_owned(),
         node: None,
-        program: format!("{GO}/volumes").into(),
-        args: vec![
-            "provision".to_owned(),
-            format!("--files={LOCAL}/volumes"),
-            format!("--server=https://{CONTROL_PLANE}:{API_PORT}"),
-            format!("--ca={LOCAL}/pki/ca.crt"),
-            format!("--identity={LOCAL}/pki/admin"),
-        ],
+        program: format!("{LOCAL}/{VOLUMES}").into(),
+        args: vec!["provision".to_owned(), format!("{LOCAL}/volumes"), format!("{LOCAL}/{ADMIN_KUBECONFIG}")],
     };
     vec![controllers, scheduler, dns, provisioner]
 }

@@ -1,5 +1,4 @@
-//! Builds the components that are written in Go: the volume driver, pause, and the controllers of other
-//! projects that tests need.
+//! Builds the programs in Go that long stages and benchmarks need, and Kubernetes where no package provides it.
 //!
 //! They are built once per machine and version, not per checkout. The folder's name is a hash of all inputs.
 
@@ -9,15 +8,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use zke_kit::checkout::{Checkout, cache, key, make_once};
-use zke_kit::program::Program;
+use zke_kit::program::{Program, find};
 use zke_kit::progress::Progress;
 
 /// Time limit for a build. Kubernetes takes ten minutes on two cores, but much longer on a small machine with a slow
 /// network.
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);
-
-/// The folders with main packages in `e2e/kubernetes`.
-const PROGRAMS: [&str; 2] = ["volumes", "pause"];
 
 /// Build flags for all programs. With different flags, shared packages would be compiled again.
 const FLAGS: [&str; 3] = ["-v", "-trimpath", "-buildvcs=false"];
@@ -30,13 +26,6 @@ const FLUX_TOOLCHAIN: &str = "go1.27.3";
 /// Build flags for programs that are almost idle, where build time matters more than speed.
 const UNOPTIMISED: [&str; 2] = ["-gcflags=all=-N -l -dwarf=false", "-gcflags=std="];
 
-/// Builds the cluster's own programs unless they exist, and returns their folder.
-pub fn programs(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
-    let packages = PROGRAMS.map(|program| format!("./{program}"));
-    let step = "build the volume driver (once per machine)";
-    build(checkout, "e2e/kubernetes", &packages, &UNOPTIMISED, step, progress)
-}
-
 /// Builds the programs that a module lists as its tools. `variables` are set by the linker, each as `NAME=VALUE`.
 pub(crate) fn build_tools(
     checkout: &Checkout,
@@ -45,6 +34,7 @@ pub(crate) fn build_tools(
     output: &Path,
     progress: &Progress,
 ) -> Result<()> {
+    expect_go()?;
     let link = format!("-ldflags=-s -w -X {}", variables.join(" -X "));
     progress.step(&format!("build the tools of {module} (once per machine)"), |step| {
         compile(checkout, module, output).args([&link, "tool"]).logged(&log(checkout, module), step)
@@ -121,6 +111,7 @@ fn build(
     step: &str,
     progress: &Progress,
 ) -> Result<PathBuf> {
+    expect_go()?;
     let flags = [&["-ldflags=-s -w"], more_flags].concat();
     let key = source_key(&checkout.path(module), packages, &flags)?;
     let folder = cache()?.join("go").join(format!("{}-{key}", name(module)));
@@ -131,12 +122,16 @@ fn build(
     Ok(folder)
 }
 
+fn expect_go() -> Result<()> {
+    find("go").map(drop).context("this step needs Go 1.25 or newer on the PATH: see https://go.dev/dl")
+}
+
 /// Returns a `go build` command. The caller adds the packages.
 fn compile(checkout: &Checkout, module: &str, output: &Path) -> Program {
     go(&checkout.path(module)).arg("build").args(FLAGS).arg("-o").arg(output)
 }
 
-/// Returns a `go vet` command for the package in `folder`. It reuses the libraries that [`programs`] has compiled.
+/// Returns a `go vet` command for the package in `folder`.
 pub fn vet(folder: &Path) -> Program {
     go(folder).args(["vet", "-trimpath", "-buildvcs=false"]).args(UNOPTIMISED)
 }

@@ -20,8 +20,9 @@ use crate::{cgroup, control_plane, network, node};
 
 /// The path of the checkout's `target/local` in the cluster.
 pub const LOCAL: &str = "/run/zke/local";
-/// The path of our own Go programs in the cluster.
-pub(crate) const GO: &str = "/run/zke/go";
+/// The programs of `e2e/node`. The cluster runs a copy of the volume driver, in `target/local`.
+pub const VOLUMES: &str = "zke-volumes";
+pub const PAUSE: &str = "zke-pause";
 /// The path of the components of Kubernetes in the cluster.
 pub(crate) const KUBERNETES: &str = "/run/zke/kubernetes";
 
@@ -34,7 +35,9 @@ pub struct Machine {
     /// The folder with the components of Kubernetes. Empty if an earlier version of this crate started the cluster.
     #[serde(default)]
     pub kubernetes: PathBuf,
-    pub go: PathBuf,
+    /// The folder with [`VOLUMES`] and [`PAUSE`]. It can be empty for the same reason.
+    #[serde(default)]
+    pub programs: PathBuf,
     pub etcd: PathBuf,
     pub containerd: PathBuf,
     /// The snapshotter of containerd: `overlayfs`, or `native` if the checkout's file system cannot be the upper layer
@@ -70,7 +73,7 @@ fn mount_private_folders(state: &Path, machine: &Machine) -> Result<()> {
     // contain the checkout or the cache.
     let run = state.join("run");
     // mount(8) needs /run/mount, and iptables has its lock in /run/lock.
-    for folder in ["zke/local", "zke/go", "zke/kubernetes", "netns", "lock", "mount"] {
+    for folder in ["zke/local", "zke/kubernetes", "netns", "lock", "mount"] {
         if folder == "zke/local" {
             fs::create_dir_all(&run).context("create the mount point for /run")?;
             mount(&["-t", "tmpfs", "zke-run"], &run)?;
@@ -78,7 +81,6 @@ fn mount_private_folders(state: &Path, machine: &Machine) -> Result<()> {
         fs::create_dir_all(run.join(folder)).context("fill the private /run")?;
     }
     mount(&["--bind", path(state)?], &run.join("zke/local"))?;
-    mount(&["--bind", path(&machine.go)?], &run.join("zke/go"))?;
     mount(&["--bind", path(&machine.kubernetes)?], &run.join("zke/kubernetes"))?;
     mount(&["--move", path(&run)?], Path::new("/run"))?;
     for folder in ["/var/lib", "/var/log"] {

@@ -21,5 +21,6 @@ pub mod node;
 pub mod packages;
 pub mod pki;
 pub mod preflight;
+pub mod session;
 pub mod supervisor;
 pub mod upstream;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use crate::cgroup;
-use crate::inside::{GO, KUBERNETES, LOCAL, Machine};
+use crate::inside::{KUBERNETES, LOCAL, Machine, VOLUMES};
 use crate::network::{CONTROL_PLANE, NodeNumber, PODS};
 use crate::pki::write_kubeconfig;
 use crate::supervisor::Component;
@@ -81,16 +81,12 @@ pub(crate) fn later_components(node: NodeNumber) -> [Component; 3] {
         "--housekeeping-interval=2m".to_owned(),
     ];
     let kube_proxy = vec![format!("--config={folder}/kube-proxy.json")];
-    let volumes = vec![
-        "node".to_owned(),
-        format!("--name={name}"),
-        format!("--kubelet={folder}/kubelet"),
-        format!("--files={LOCAL}/volumes"),
-    ];
+    let volumes =
+        vec!["node".to_owned(), format!("{LOCAL}/volumes"), name.clone(), format!("{folder}/kubelet")];
     [
         component(KUBERNETES, "kubelet", kubelet),
         component(KUBERNETES, "kube-proxy", kube_proxy),
-        component(GO, "volumes", volumes),
+        component(LOCAL, VOLUMES, volumes),
     ]
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use rustix::fs::{Access, access, statvfs};
 use zke_kit::checkout::Checkout;
-use zke_kit::program::{Program, find};
+use zke_kit::program::Program;
 
 /// Required memory. Three nodes, the control plane and an ensemble use about 2.5 GB. A build briefly needs more.
 const MIN_MEMORY_MIB: u64 = 5 * 1024;
@@ -33,7 +33,6 @@ pub fn check(checkout: &Checkout) -> Result<()> {
              start the container with --privileged"
         );
     }
-    programs(&mut problems);
     kernel(&mut problems);
     room(checkout, &mut problems);
     report(problems)
@@ -75,15 +74,6 @@ pub fn snapshotter(state: &Path) -> Result<&'static str> {
     Ok(if works { "overlayfs" } else { "native" })
 }
 
-fn programs(problems: &mut Vec<String>) {
-    for (program, what) in [("go", "Go 1.25 or newer"), ("cargo", "Rust"), ("python3", "Python 3.9 or newer")]
-    {
-        if find(program).is_none() {
-            problems.push(format!("there is no `{program}` on PATH; install {what}"));
-        }
-    }
-}
-
 fn kernel(problems: &mut Vec<String>) {
     if !Path::new("/dev/loop-control").exists() && !Program::new("modprobe").arg("loop").succeeds() {
         problems.push("there is no /dev/loop-control: volumes need loop devices (modprobe loop)".to_owned());
@@ -118,7 +108,7 @@ fn room(checkout: &Checkout, problems: &mut Vec<String>) {
 }
 
 /// The memory of this machine. `None` if the system does not report it.
-pub fn memory_mib() -> Option<u64> {
+fn memory_mib() -> Option<u64> {
     let memory = fs::read_to_string("/proc/meminfo").ok()?;
     let total = memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"))?;
     Some(total.trim().parse::<u64>().ok()? / 1024)

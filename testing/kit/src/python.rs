@@ -38,6 +38,7 @@ impl Python {
 
     /// Creates an environment with other packages unless it exists.
     pub fn with(name: &str, requirements: &[&str], progress: &Progress) -> Result<Self> {
+        packages::install_programs(&[("python3", "python3")], progress)?;
         let base = Program::new("python3")
             .args(["-c", "import sys; print(sys.executable, sys.version)"])
             .output()?;

@@ -21,7 +21,7 @@ const fn long(stage: Stage, minutes: u32, uses: &'static str, subject: &'static 
 const COMMON: &str = ".cargo/ Cargo. rust-toolchain testing/kit/";
 const SERVER: &str = "server/ client/ testing/client/";
 const CLUSTER: &str =
-    "operator/ crds/ charts/ e2e/src/ e2e/cluster/ e2e/clients/ e2e/kubernetes/ examples/ cli/src/ server/
+    "operator/ crds/ charts/ e2e/src/ e2e/cluster/ e2e/node/ e2e/clients/ e2e/kubernetes/ examples/ cli/src/ server/
     xtask/src/up xtask/src/image";
 
 #[rustfmt::skip]
@@ -33,13 +33,13 @@ pub const STAGES: [Long; 35] = [
     long(Macos, 7, "server/ client/ cli/ operator/api/ e2e/cluster/ xtask/src/", "testing/kit/src/cross server/daemon/src/process
         server/storage/src/disk/real server/net/src/local_socket server/zkd/Cargo. cli/Cargo. xtask/Cargo."),
     long(Arm64, 9, SERVER, "testing/kit/src/cross server/zkd/tests/members/arm64"),
-    long(LifeCycle, 2, "e2e/cluster/ e2e/kubernetes/", "e2e/cluster/src/cluster e2e/cluster/src/inside e2e/cluster/src/supervisor xtask/src/local
+    long(LifeCycle, 2, "e2e/cluster/ e2e/node/ e2e/kubernetes/", "e2e/cluster/src/cluster e2e/cluster/src/inside e2e/cluster/src/supervisor xtask/src/local
         xtask/tests/life_cycle"),
     long(Install, 6, CLUSTER, "charts/zke-operator/ xtask/src/up/existing xtask/tests/install xtask/tests/registry
         xtask/tests/empty_cluster docs/getting-started/install"),
     long(GitOps, 33, CLUSTER, "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/
         e2e/kubernetes/git-server/ docs/tasks/gitops e2e/tests/restore/flux"),
-    long(Cluster, 17, CLUSTER, "operator/controller/src/runtime e2e/kubernetes/volumes/ e2e/tests/local_cluster
+    long(Cluster, 17, CLUSTER, "operator/controller/src/runtime e2e/node/ e2e/tests/local_cluster
         e2e/tests/quickstart e2e/tests/pods/placement e2e/tests/life/limits e2e/tests/life/replace e2e/tests/operations
         e2e/tests/ensemble e2e/tests/pods/subchart.rs"),
     // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.

@@ -11,13 +11,12 @@ use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use zke_cluster::image::{Image, architecture};
 use zke_cluster::kubectl::Kubectl;
+use zke_cluster::session::Session;
 use zke_cluster::upstream;
-use zke_e2e::clients;
 use zke_kit::checkout::Checkout;
 use zke_kit::process::Running;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
-use zke_kit::python::{self, Python};
 use zke_kit::{packages, ports};
 
 use super::CPU_REQUEST;
@@ -32,11 +31,10 @@ struct PushedImage {
 
 pub fn up(checkout: &Checkout, kubeconfig: &Path, registry: Option<&str>, progress: &Progress) -> Result<()> {
     let kubeconfig = kubeconfig.canonicalize().with_context(|| format!("find {}", kubeconfig.display()))?;
-    let kubectl = Kubectl::new(python::kubectl(progress)?, kubeconfig.clone());
+    let kubectl = Kubectl::new(upstream::kubectl(progress)?, kubeconfig.clone());
     let context = kubectl.run("config current-context").context("read the kubeconfig")?;
     progress.step(&format!("check the cluster {}", context.trim()), |_| check(&kubectl, registry))?;
     let helm = upstream::any_helm(checkout, progress)?;
-    let python = Python::prepare(progress)?;
     let pushed = match registry {
         Some(registry) => Some(build_and_push(checkout, registry, progress)?),
         None => None,
@@ -50,9 +48,8 @@ pub fn up(checkout: &Checkout, kubeconfig: &Path, registry: Option<&str>, progre
     let image = pushed.map(|(server, _)| json!({"repository": server.repository, "digest": server.digest}));
     access.apply_example(checkout, image)?;
     access.wait_until_ready(progress)?;
-    let session =
-        progress.step("a client session from this machine", |_| session(checkout, kubectl, &python))?;
-    progress.say(&closing_message(session.trim(), &kubectl.run("get zke quickstart")?, &access.kubeconfig));
+    let session = progress.step("a client session from this machine", |_| session(checkout, kubectl))?;
+    progress.say(&closing_message(&session, &kubectl.run("get zke quickstart")?, &access.kubeconfig));
     Ok(())
 }
 
@@ -181,11 +178,11 @@ fn chart_settings(operator: &PushedImage) -> Vec<String> {
 
 /// Connects through the API server, because this machine may have no route to the cluster's
 /// Services.
-fn session(checkout: &Checkout, kubectl: &Kubectl, python: &Python) -> Result<String> {
+fn session(checkout: &Checkout, kubectl: &Kubectl) -> Result<String> {
     let port = ports::free_ports(1)?[0];
     let forward = kubectl.call(["port-forward", "service/quickstart-client", &format!("{port}:2181")]);
     let _forward = Running(forward.spawn(&checkout.path("target/build-logs/port-forward.log"))?);
-    clients::script(checkout, python, "hello.py").arg(format!("127.0.0.1:{port}")).output()
+    Session::retrying(&format!("127.0.0.1:{port}"), Session::say_hello)
 }
 
 fn closing_message(session: &str, table: &str, kubeconfig: &Path) -> String {
