@@ -27,6 +27,7 @@ use rotation::Change;
 use selection::{Request, Selection};
 use sources::Revision;
 use stage::{Group, Stage, Use};
+use work::Run;
 
 mod contents;
 #[cfg(test)]
@@ -34,7 +35,6 @@ mod dependencies;
 mod history;
 mod links;
 mod linters;
-mod long;
 mod needs;
 mod output;
 pub mod parallel;
@@ -44,6 +44,7 @@ mod schedule;
 mod selection;
 mod sources;
 mod stage;
+mod table;
 mod work;
 
 #[derive(Args, Debug, Default)]
@@ -133,13 +134,15 @@ fn serve(checkout: &Checkout, request: &Request, options: &Options, progress: &P
         if options.rotate {
             skipped.iter().try_for_each(|(stage, _)| records.count_missed_run(*stage))?;
         }
-        let run_here = |stage: Stage| records.run(stage, &now, || work::run(stage, checkout, progress));
+        let run_here = |stage: Stage| {
+            records.run(stage, &now, || (stage.row().work)(&Run { stage, checkout, progress }))
+        };
         let outcome = match stages[..] {
             [] => Ok(()),
             [only] => run_here(only),
             _ => run(checkout, &stages, run_here, progress),
         };
-        let starts_cluster = stages.iter().any(|stage| stage.use_of_machine() == Use::Kubernetes);
+        let starts_cluster = stages.iter().any(|stage| stage.row().machine == Use::Kubernetes);
         let ended = match starts_cluster && !machine.is_cluster_running && !options.keep {
             true => local::down(checkout, progress),
             false => Ok(()),
@@ -165,12 +168,12 @@ fn serve(checkout: &Checkout, request: &Request, options: &Options, progress: &P
 
 /// Describes a long stage, so that the user can choose which ones to run.
 fn relevance(stage: Stage, request: &Request) -> String {
-    match (long::of(stage), request) {
-        (Some(long), Request::Changed(change)) if long.is_about(&change.files) => {
-            format!("main test of the change; {} min; ", long.minutes)
+    match (stage.row().minutes, request) {
+        (0, _) => String::new(),
+        (minutes, Request::Changed(change)) if stage.is_about(&change.files) => {
+            format!("main test of the change; {minutes} min; ")
         }
-        (Some(long), _) => format!("{} min; ", long.minutes),
-        (None, _) => String::new(),
+        (minutes, _) => format!("{minutes} min; "),
     }
 }
 
@@ -196,7 +199,7 @@ fn run(
     progress: &Progress,
 ) -> Result<()> {
     progress.say(&format!("Stages: {}", names(stages)));
-    let uses_all_cores = |stage: &&Stage| stage.use_of_machine() == Use::AllCores;
+    let uses_all_cores = |stage: &&Stage| stage.row().machine == Use::AllCores;
     let (first, rest) = stages.split_at(stages.iter().take_while(uses_all_cores).count());
     let mut failed = Vec::new();
     for stage in first {
@@ -291,7 +294,7 @@ mod tests {
 
     #[test]
     fn stages_that_use_all_cores_come_first() {
-        let uses = Stage::value_variants().iter().map(|stage| stage.use_of_machine() == Use::AllCores);
+        let uses = Stage::value_variants().iter().map(|stage| stage.row().machine == Use::AllCores);
         assert!(uses.is_sorted_by(|before, after| before >= after));
     }
 }

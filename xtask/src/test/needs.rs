@@ -15,8 +15,24 @@ pub const PYTHON: &str = "python3 with venv";
 pub const JAVA: &str = "a JDK with Maven";
 pub const GO: &str = "Go";
 pub const UNPACKERS: &str = "bzip2, curl, unzip and zstd";
-const CHROMIUM: &str = "Chromium with chromedriver";
-const CPP: &str = "a C++ compiler";
+pub const CHROMIUM: &str = "Chromium with chromedriver";
+pub const CPP: &str = "a C++ compiler";
+
+/// Something that a stage needs of the machine.
+pub enum Need {
+    /// No running local Kubernetes, because the stage would stop it.
+    StoppedCluster,
+    /// The architecture amd64, for this program.
+    Amd64(&'static str),
+    CrossCompiler,
+    /// The released commits.
+    Releases,
+    /// Root with its capabilities, for this purpose.
+    Privileges(&'static str),
+    /// The right to install packages.
+    Packages,
+    Software(&'static [&'static str]),
+}
 
 /// What this process may do. Each level includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,43 +106,30 @@ impl Machine {
 
     /// Returns why the stage cannot run, or `None` if it can.
     pub fn obstacle(&self, stage: Stage) -> Option<String> {
-        use Stage::*;
-        let privileges = |purpose: &str| {
-            (self.rights < Rights::Privileged)
-                .then(|| format!("it needs root (in a container, with --privileged) for {purpose}"))
-        };
-        match stage {
-            Format | Compile | Lints | Features | Seeds | Simulation | Unit | Servers | Processes | Gaps => {
-                None
-            }
-            LifeCycle | Install | GitOps if self.is_cluster_running => {
-                Some("it would stop the local Kubernetes; run `cargo xtask down` first".to_owned())
-            }
-            Buckets | Stores | Restores if !cfg!(target_arch = "x86_64") => {
-                Some("its build of SeaweedFS needs amd64".to_owned())
-            }
-            GitOps if !cfg!(target_arch = "x86_64") => Some("its build of Argo CD needs amd64".to_owned()),
-            Macos | Arm64 if !cfg!(all(target_os = "linux", target_arch = "x86_64")) => {
-                Some("its cross compiler needs Linux on amd64".to_owned())
-            }
-            Upgrade | OldUpgrade if !self.has_releases => Some(
-                "it needs the released commits; in a shallow clone, run `git fetch --unshallow`".to_owned(),
+        let unless = |holds: bool, reason: &str| (!holds).then(|| reason.to_owned());
+        let is_amd64 = cfg!(target_arch = "x86_64");
+        stage.row().needs.iter().find_map(|need| match need {
+            Need::StoppedCluster => unless(
+                !self.is_cluster_running,
+                "it would stop the local Kubernetes; run `cargo xtask down` first",
             ),
-            Images | LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles
-            | Tasks | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos | Dockerfile => {
-                privileges("the local Kubernetes")
+            Need::Amd64(program) => unless(is_amd64, &format!("{program} needs amd64")),
+            Need::CrossCompiler => {
+                unless(is_amd64 && cfg!(target_os = "linux"), "its cross compiler needs Linux on amd64")
             }
-            Torture | PodBench | Disks | Hosts | Tools => privileges("namespaces and mounts"),
-            Buckets | Stores | ClickHouse | Release | Arm64 => {
-                (self.rights < Rights::Install).then(|| "it needs the right to install packages".to_owned())
+            Need::Releases => unless(
+                self.has_releases,
+                "it needs the released commits; in a shallow clone, run `git fetch --unshallow`",
+            ),
+            Need::Privileges(purpose) => unless(
+                self.rights == Rights::Privileged,
+                &format!("it needs root (in a container, with --privileged) for {purpose}"),
+            ),
+            Need::Packages => {
+                unless(self.rights >= Rights::Install, "it needs the right to install packages")
             }
-            Links | Dependencies | OtherLints | Kazoo => self.lacks(&[PYTHON]),
-            Clients => self.lacks(&[PYTHON, JAVA]),
-            Differences | Migration | ZookeeperTests | Pulsar => self.lacks(&[JAVA]),
-            Console => self.lacks(&[PYTHON, CHROMIUM]),
-            Macos => self.lacks(&[PYTHON, UNPACKERS]),
-            Fuzz => self.lacks(&[CPP]),
-        }
+            Need::Software(software) => self.lacks(software),
+        })
     }
 
     /// Names the missing software among `needed`, unless the stage can install it.

@@ -3,11 +3,7 @@
 use std::cmp::Reverse;
 
 use super::history::History;
-use super::long::{Long, STAGES};
 use super::stage::Stage;
-
-/// The missed runs after which a stage goes before those of the change: enough for every stage to have had its turn.
-const OVERDUE_RUNS: usize = STAGES.len();
 
 pub struct Change {
     pub files: Vec<String>,
@@ -39,33 +35,34 @@ pub fn leave_out(
     history: &History,
     commits: usize,
 ) -> Vec<(Stage, String)> {
-    let missed_runs = |long: &Long| history[&long.stage].missed_runs;
-    let mut queue: Vec<&Long> = STAGES.iter().collect();
-    queue.rotate_left(commits % STAGES.len());
-    queue.retain(|long| stages.contains(&long.stage));
+    let missed_runs = |long: &Stage| history[long].missed_runs;
+    let mut queue = Stage::long();
+    // After this many missed runs, every stage has had its turn, so the stage goes before those of the change.
+    let overdue_runs = queue.len();
+    queue.rotate_left(commits % overdue_runs);
+    queue.retain(|long| stages.contains(long));
     queue.sort_by_key(|long| Reverse(missed_runs(long)));
-    let turn =
-        queue.iter().find(|long| change.rotates && long.minutes <= change.minutes).map(|long| long.stage);
-    let priority = |long: &Long| match (long.is_about(&change.files), turn == Some(long.stage)) {
-        (true, _) if long.stage == Stage::Upgrade => Priority::Compatibility,
-        (_, true) if missed_runs(long) >= OVERDUE_RUNS => Priority::Overdue,
+    let turn = queue.iter().find(|long| change.rotates && long.row().minutes <= change.minutes).copied();
+    let priority = |long: &Stage| match (long.is_about(&change.files), turn == Some(*long)) {
+        (true, _) if *long == Stage::Upgrade => Priority::Compatibility,
+        (_, true) if missed_runs(long) >= overdue_runs => Priority::Overdue,
         (true, _) => Priority::MainTest,
         (_, true) => Priority::Turn,
         _ if long.depends_on(&change.files) => Priority::Affected,
         _ => Priority::Unaffected,
     };
-    queue.sort_by_cached_key(|long| priority(long));
+    queue.sort_by_cached_key(priority);
 
     let (mut minutes, mut left_out) = (change.minutes, Vec::new());
     for long in queue {
         let is_affected = long.depends_on(&change.files);
         if !is_affected && !change.rotates {
-            left_out.push((long.stage, "it tests no changed file".to_owned()));
-        } else if long.minutes > minutes {
+            left_out.push((long, "it tests no changed file".to_owned()));
+        } else if long.row().minutes > minutes {
             let start = if is_affected { "it tests changed files, but" } else { "it" };
-            left_out.push((long.stage, format!("{start} needs more than the {minutes} min left")));
+            left_out.push((long, format!("{start} needs more than the {minutes} min left")));
         } else {
-            minutes -= long.minutes;
+            minutes -= long.row().minutes;
         }
     }
     left_out
@@ -84,11 +81,11 @@ mod tests {
     }
 
     fn chosen(change: &Change, history: &History, commits: usize) -> Vec<Stage> {
-        let all = STAGES.map(|long| long.stage);
+        let all = Stage::long();
         let left_out = leave_out(&all, change, history, commits);
-        let chosen = STAGES.iter().filter(|long| left_out.iter().all(|(other, _)| *other != long.stage));
-        assert!(chosen.clone().map(|long| long.minutes).sum::<u32>() <= change.minutes);
-        chosen.map(|long| long.stage).collect()
+        let chosen = all.iter().filter(|long| left_out.iter().all(|(other, _)| other != *long));
+        assert!(chosen.clone().map(|long| long.row().minutes).sum::<u32>() <= change.minutes);
+        chosen.copied().collect()
     }
 
     #[test]
@@ -97,14 +94,14 @@ mod tests {
             chosen(&Change { rotates: false, ..change(files, minutes) }, &history::empty(), 0)
         };
         assert_eq!(of(&["testing/browser/Cargo.toml", "LICENSE"], 100), [Console]);
-        assert_eq!(of(&["Cargo.lock"], 1_000).len(), STAGES.len());
+        assert_eq!(of(&["Cargo.lock"], 1_000).len(), Stage::long().len());
         assert_eq!(of(&["Cargo.lock"], 0), []);
     }
 
     #[test]
     fn the_main_test_of_a_file_goes_before_stages_with_broad_paths_and_the_upgrade_before_all() {
         let kerberos = "server/config/src/kerberos.rs";
-        for commits in 0..STAGES.len() {
+        for commits in 0..Stage::long().len() {
             let of = |file| chosen(&change(&["Cargo.lock", kerberos, file], 20), &history::empty(), commits);
             assert!(of("server/daemon/src/lib.rs").contains(&Kerberos));
             for file in [
@@ -119,22 +116,25 @@ mod tests {
 
     #[test]
     fn without_records_every_stage_has_its_turn_in_one_round_of_commits() {
-        let minutes = STAGES.iter().map(|long| long.minutes).max().unwrap();
-        let runs = (100..100 + STAGES.len())
+        let minutes = Stage::long().iter().map(|long| long.row().minutes).max().unwrap();
+        let runs = (100..100 + Stage::long().len())
             .map(|commits| chosen(&change(&["Cargo.lock"], minutes), &history::empty(), commits));
-        assert_eq!(runs.flatten().collect::<BTreeSet<_>>().len(), STAGES.len());
+        assert_eq!(runs.flatten().collect::<BTreeSet<_>>().len(), Stage::long().len());
     }
 
     #[test]
     fn with_records_every_stage_that_fits_runs_even_if_each_change_fills_the_time() {
         let change = change(&["docs/tasks/take-over.md"], 22);
         let mut history = history::empty();
-        for _ in 0..4 * STAGES.len() {
+        for _ in 0..4 * Stage::long().len() {
             let chosen = chosen(&change, &history, 0);
-            for long in &STAGES {
-                let missed = &mut history.get_mut(&long.stage).unwrap().missed_runs;
-                *missed = if chosen.contains(&long.stage) { 0 } else { *missed + 1 };
-                assert!(*missed <= 2 * STAGES.len() || long.minutes > change.minutes, "{:?}", long.stage);
+            for long in Stage::long() {
+                let missed = &mut history.get_mut(&long).unwrap().missed_runs;
+                *missed = if chosen.contains(&long) { 0 } else { *missed + 1 };
+                assert!(
+                    *missed <= 2 * Stage::long().len() || long.row().minutes > change.minutes,
+                    "{long:?}"
+                );
             }
         }
     }

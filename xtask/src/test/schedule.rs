@@ -17,17 +17,17 @@ pub fn max_parallel(cores: usize) -> usize {
 /// Only one stage can use the local Kubernetes. A stage that fills the machine starts after the
 /// stages with servers have ended. A stage that needs quiet runs alone.
 pub fn next(waiting: &[Stage], running: &[Stage], at_a_time: usize) -> Option<usize> {
-    if running.iter().any(|stage| stage.needs_quiet()) {
+    if running.iter().any(|stage| stage.row().needs_quiet) {
         return None;
     }
-    let count = |stages: &[Stage], kind| stages.iter().filter(|stage| stage.use_of_machine() == kind).count();
-    waiting.iter().position(|stage| match stage.use_of_machine() {
+    let count = |stages: &[Stage], kind| stages.iter().filter(|stage| stage.row().machine == kind).count();
+    waiting.iter().position(|stage| match stage.row().machine {
         Use::Kubernetes => {
-            let has_room =
-                !stage.fills_machine() || count(waiting, Use::Servers) + count(running, Use::Servers) == 0;
+            let has_room = !stage.row().fills_machine
+                || count(waiting, Use::Servers) + count(running, Use::Servers) == 0;
             has_room && count(running, Use::Kubernetes) == 0
         }
-        Use::Servers if stage.needs_quiet() => running.is_empty(),
+        Use::Servers if stage.row().needs_quiet => running.is_empty(),
         Use::Servers => count(running, Use::Servers) < at_a_time,
         Use::SpareTime => true,
         Use::AllCores => running.is_empty(),
@@ -44,7 +44,7 @@ mod tests {
     /// stages at each step.
     fn simulate(at_a_time: usize) -> Vec<Vec<Stage>> {
         let stages = Stage::value_variants().iter().copied();
-        let mut waiting: Vec<_> = stages.filter(|stage| stage.use_of_machine() != Use::AllCores).collect();
+        let mut waiting: Vec<_> = stages.filter(|stage| stage.row().machine != Use::AllCores).collect();
         let (mut running, mut seen) = (Vec::new(), Vec::new());
         loop {
             while let Some(at) = next(&waiting, &running, at_a_time) {
@@ -63,7 +63,7 @@ mod tests {
     fn every_stage_runs_and_never_too_many_at_a_time() {
         for cores in [1, 2, 4] {
             let with_servers = |running: &Vec<Stage>| {
-                running.iter().filter(|stage| stage.use_of_machine() == Use::Servers).count()
+                running.iter().filter(|stage| stage.row().machine == Use::Servers).count()
             };
             assert_eq!(simulate(max_parallel(cores)).iter().map(with_servers).max(), Some(cores + 1));
         }
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn pauses_are_measured_without_other_servers() {
         for running in simulate(3).iter().filter(|running| running.contains(&Stage::Gaps)) {
-            let with_servers = running.iter().filter(|stage| stage.use_of_machine() == Use::Servers);
+            let with_servers = running.iter().filter(|stage| stage.row().machine == Use::Servers);
             assert_eq!(with_servers.count(), 1, "{running:?}");
         }
     }
@@ -89,7 +89,7 @@ mod tests {
         let mut order = Vec::new();
         for running in simulate(8) {
             let users: Vec<_> =
-                running.into_iter().filter(|stage| stage.use_of_machine() == Use::Kubernetes).collect();
+                running.into_iter().filter(|stage| stage.row().machine == Use::Kubernetes).collect();
             assert!(users.len() <= 1, "{users:?}");
             order.extend(users);
         }

@@ -32,10 +32,10 @@ pub struct Selection {
 pub fn select(request: &Request, machine: &Machine, history: &History, now: &Revision) -> Result<Selection> {
     let mut stages = Stage::value_variants().to_vec();
     stages.retain(|stage| match request {
-        Request::Group(group) => stage.group() == *group,
+        Request::Group(group) => stage.row().group == *group,
         Request::All | Request::Rest => true,
         Request::Only(only) => only.contains(stage),
-        Request::Changed(_) => stage.group() == Group::Long,
+        Request::Changed(_) => stage.row().group == Group::Long,
     });
     let mut selection = Selection { stages, skipped: Vec::new() };
     if let Request::Rest = request {
@@ -51,7 +51,7 @@ pub fn select(request: &Request, machine: &Machine, history: &History, now: &Rev
     if let Request::Changed(change) = request {
         selection.skip(rotation::leave_out(&selection.stages, change, history, now.turn()));
     }
-    let has_tests = selection.stages.iter().any(|stage| stage.use_of_machine() != Use::AllCores);
+    let has_tests = selection.stages.iter().any(|stage| stage.row().machine != Use::AllCores);
     if has_tests && !matches!(request, Request::Only(_)) {
         selection.add_builds(machine);
     }

@@ -1,113 +1,58 @@
-//! The stages of `cargo xtask test`, and how each uses the machine.
+//! What the [table](super::table) says about a stage of `cargo xtask test`.
 
 use std::time::Duration;
 
+use anyhow::Result;
 use clap::ValueEnum;
+
+use super::needs::Need;
+pub use super::table::Stage;
+use super::work::Run;
 
 /// Time limit for a stage: three times what the longest one takes on two slow cores.
 pub const LIMIT: Duration = Duration::from_secs(60 * 60);
 
-/// A part of the test command. The order is that of a whole run.
-#[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
-    /// Lint: check the format of the code.
-    Format,
-    /// Lint: check the links of the manual, and the pages that code, charts and alerts name.
-    Links,
-    /// Lint: check the licences and sources of dependencies, and the lock files.
-    Dependencies,
-    /// Build the images, and the programs of the local Kubernetes.
-    Images,
-    /// Compile all tests, and check that each belongs to a stage.
-    Compile,
-    /// Lint: run Clippy. A warning is a failure.
-    Lints,
-    /// Lint: run the linters for Python, Go, shell, Java and workflows.
-    OtherLints,
-    /// Long: check that the server and the operator compile without the features that other crates enable.
-    Features,
-    /// Long: check that the fuzz targets compile.
-    Fuzz,
-    /// Long: check that zkd, zke and xtask compile for macOS.
-    Macos,
-    /// Long: run an emulated arm64 member beside two native ones.
-    Arm64,
-    /// Long: run the whole simulation, with its scripts and mutants.
-    Simulation,
-    /// Long: start and stop the local Kubernetes, also when a start is interrupted.
-    LifeCycle,
-    /// Long: install from a registry into an empty cluster, as the manual says.
-    Install,
-    /// Long: install and operate an ensemble by commits, with Argo CD and with Flux.
-    GitOps,
-    /// Create, scale, update, back up and restore an ensemble on the local Kubernetes.
-    MainJob,
-    /// Long: test the local Kubernetes, the operator and the quick start.
-    Cluster,
-    /// Long: build the latest release from the Git history, and upgrade from it.
-    Upgrade,
-    /// Long: build 0.1.0, which has a lower apply level, and upgrade from it.
-    OldUpgrade,
-    /// Long: test the operations and the fields of ensembles.
-    Ensembles,
-    /// Long: test the manual's tasks, backups, alerts and zke on the local Kubernetes.
-    Tasks,
-    /// Long: test restores in place and from a bucket on the local Kubernetes.
-    Restores,
-    /// Long: fill the memory of members on the local Kubernetes, then back up, update and replace them.
-    Memory,
-    /// Long: test repairs, imports and security, with csi-resizer, kube-router and cert-manager.
-    AddOns,
-    /// Long: follow real ZooKeepers and take over, with faults, with Kafka, and on Kubernetes.
-    TakeOver,
-    /// Long: serve ZookeeperClusters, and move a running SolrCloud from ZooKeeper.
-    Pravega,
-    /// Long: build zkd with Kerberos, and test it with a KDC, Kafka and the operator.
-    Kerberos,
-    /// Long: build the Dockerfile with buildah, and run the quick start on its images.
-    Dockerfile,
-    /// Run a few random seeds of the simulation.
-    Seeds,
-    /// Run the unit tests, and the tests of whole libraries.
-    Unit,
-    /// Test the client protocol, three real servers with a client library, and the fixtures of the releases.
-    Servers,
-    /// Extended: test real processes of zkd and zke: membership, backups, crashes, floods and the console.
-    Processes,
-    /// Long: run kazoo's own test suite against zkd.
-    Kazoo,
-    /// Long: run ZooKeeper's own tests of clients against zkd.
-    ZookeeperTests,
-    /// Long: inject faults into real processes, disks and networks: each row of docs/internals/torture.md once.
-    Torture,
-    /// Extended: test clients in Rust, Python and Java.
-    Clients,
-    /// Long: test Keeper's extensions with ClickHouse.
-    ClickHouse,
-    /// Long: test batched reads with Pulsar's metadata client.
-    Pulsar,
-    /// Extended: test backups in S3 with SeaweedFS, also with ten seeded faults.
-    Buckets,
-    /// Long: test backups in Azure with Azurite, in S3 with 100 seeded faults, and the faults of the log archive.
-    Stores,
-    /// Long: compare the replies of Apache ZooKeeper and zkd.
-    Differences,
-    /// Long: import the data of a real ZooKeeper, and export it again.
-    Migration,
-    /// Long: click through the web console in Chromium.
-    Console,
-    /// Long: measure how long writes stop when a member of zkd fails.
-    Gaps,
-    /// Long: check that `bench --pod --quick` works, without a release build.
-    PodBench,
-    /// Long: inject faults into disks, with file systems in files, and start servers as the manual says.
-    Disks,
-    /// Long: install the Debian package on three hosts with systemd, take over from ZooKeeper, and repair them.
-    Hosts,
-    /// Long: pack a release, and push it to a registry on this machine.
-    Release,
-    /// Long: run the unit tests that need root or further programs, such as those of the linters.
-    Tools,
+/// The paths on which every stage depends.
+const COMMON: &str = ".cargo/ Cargo. rust-toolchain testing/kit/";
+
+/// Defines the enum `Stage` from names with their help texts and rows.
+macro_rules! stages {
+    ($($(#[$help:meta])* $name:ident: $row:expr,)*) => {
+        /// A part of the test command.
+        #[derive(clap::ValueEnum, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Stage { $($(#[$help])* $name,)* }
+
+        impl Stage {
+            pub fn row(self) -> &'static Row {
+                static ROWS: &[Row] = &[$($row,)*];
+                &ROWS[self as usize]
+            }
+        }
+    };
+}
+pub(super) use stages;
+
+pub struct Row {
+    pub group: Group,
+    pub machine: Use,
+    /// Whether other stages would make the servers of this one miss their leases, or its results wrong.
+    pub needs_quiet: bool,
+    /// Whether the stage keeps all cores so busy that the servers of other stages would miss their time limits.
+    pub fills_machine: bool,
+    /// The first of these that the machine lacks is the reason to skip the stage.
+    pub needs: &'static [Need],
+    /// The minutes that a long stage adds to a run on two slow cores, including what it builds on a new machine.
+    pub minutes: u32,
+    /// The paths for which a long stage is the main test: prefixes, separated by white space.
+    pub subject: &'static str,
+    /// Further paths on which it depends.
+    pub uses: &'static str,
+    /// The prefixes of its tests that plain `cargo test` runs, the slowest first: see [`super::contents`].
+    pub plain: &'static [&'static str],
+    /// The same for its tests with `#[ignore]`.
+    pub ignored: &'static [&'static str],
+    /// Prepares what the stage needs, so that it can run alone, and runs it.
+    pub work: fn(&Run<'_>) -> Result<()>,
 }
 
 /// The command that runs a stage.
@@ -137,55 +82,129 @@ pub enum Use {
 }
 
 impl Stage {
-    pub fn group(self) -> Group {
-        use Stage::*;
-        match self {
-            Format | Links | Dependencies | Lints | OtherLints => Group::Lint,
-            Images | Compile | MainJob | Seeds | Unit | Servers => Group::Quick,
-            Processes | Clients | Buckets => Group::Extended,
-            _ => Group::Long,
-        }
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::value_variants().iter().copied()
     }
 
-    /// Whether other stages would make the servers of this one miss their leases, or its results wrong.
-    pub fn needs_quiet(self) -> bool {
-        matches!(self, Self::ZookeeperTests | Self::Gaps | Self::PodBench | Self::Hosts)
+    pub fn long() -> Vec<Self> {
+        Self::all().filter(|stage| stage.row().group == Group::Long).collect()
     }
 
-    pub fn use_of_machine(self) -> Use {
-        use Stage::*;
-        match self {
-            Format | Links | Dependencies | Images | Compile | Lints | OtherLints | Features | Fuzz
-            | Macos | Arm64 | Simulation => Use::AllCores,
-            LifeCycle | Install | GitOps | MainJob | Cluster | Upgrade | OldUpgrade | Ensembles | Tasks
-            | Restores | Memory | AddOns | TakeOver | Pravega | Kerberos | Dockerfile => Use::Kubernetes,
-            Seeds => Use::SpareTime,
-            Unit | Servers | Processes | ZookeeperTests | PodBench | Kazoo | Torture | Clients
-            | ClickHouse | Pulsar | Buckets | Stores | Differences | Migration | Console | Gaps | Disks
-            | Hosts | Release | Tools => Use::Servers,
-        }
+    /// Whether the stage is the main test of one of these files.
+    pub fn is_about(self, files: &[String]) -> bool {
+        covers(self.row().subject, files)
     }
 
-    /// Whether the stage keeps all cores so busy that the servers of other stages would miss their time limits.
-    pub fn fills_machine(self) -> bool {
-        matches!(
-            self,
-            Self::Upgrade
-                | Self::OldUpgrade
-                | Self::Ensembles
-                | Self::Tasks
-                | Self::Restores
-                | Self::Memory
-                | Self::AddOns
-                | Self::TakeOver
-                | Self::Pravega
-                | Self::Kerberos
-                | Self::Dockerfile
-        )
+    /// Whether one of these files can change the result of the stage.
+    pub fn depends_on(self, files: &[String]) -> bool {
+        self.paths().iter().any(|paths| covers(paths, files))
+    }
+
+    fn paths(self) -> [&'static str; 3] {
+        [self.row().subject, self.row().uses, COMMON]
     }
 
     /// The name for `--only`.
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+}
+
+fn covers(paths: &str, files: &[String]) -> bool {
+    paths.split_whitespace().any(|prefix| files.iter().any(|file| file.starts_with(prefix)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use zke_kit::checkout::Checkout;
+
+    use super::Stage::*;
+    use super::*;
+    use crate::test::sources;
+
+    fn files() -> Vec<String> {
+        sources::list(&Checkout::find().unwrap())
+            .unwrap()
+            .iter()
+            .map(|file| file.display().to_string())
+            .collect()
+    }
+
+    fn read(file: &str) -> String {
+        fs::read_to_string(Checkout::find().unwrap().path(file)).unwrap()
+    }
+
+    fn assert_is_about(stage: Stage, is_subject: impl Fn(&str) -> bool) {
+        let mut files = files();
+        files.retain(|file| file.contains("/src/") && file.ends_with(".rs") && is_subject(file));
+        assert!(!files.is_empty(), "{stage:?}");
+        files.retain(|file| !stage.is_about(std::slice::from_ref(file)));
+        assert!(files.is_empty(), "add {files:?} to the paths of {stage:?}");
+    }
+
+    #[test]
+    fn the_help_marks_the_long_stages() {
+        for stage in Stage::value_variants() {
+            let help = stage.to_possible_value().unwrap().get_help().unwrap().to_string();
+            let has_minutes = stage.row().minutes > 0;
+            assert_eq!(
+                [help.starts_with("Long: "), stage.row().group == Group::Long],
+                [has_minutes; 2],
+                "{stage:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn every_prefix_matches_a_file() {
+        let (files, prefixes) =
+            (files(), Stage::all().flat_map(Stage::paths).flat_map(str::split_whitespace));
+        assert_eq!(prefixes.filter(|prefix| !covers(prefix, &files)).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn a_module_that_is_named_after_a_feature_selects_its_stage() {
+        let features = [
+            (Kerberos, "kerberos"),
+            (Pravega, "pravega"),
+            (TakeOver, "follow"),
+            (ClickHouse, "keeper"),
+            (Fuzz, "hostile"),
+        ];
+        for (stage, module) in features {
+            assert_is_about(stage, |file| {
+                !file.starts_with("testing/") && file.split(['/', '.']).any(|part| part == module)
+            });
+        }
+    }
+
+    #[test]
+    fn a_file_that_defines_an_apply_level_a_format_or_a_crd_selects_the_upgrade() {
+        for mark in [
+            "APPLY_LEVEL: u32 =",
+            "const FORMAT:",
+            "const VERSION: u8",
+            "fn decode",
+            "group = \"zkensemble.dev\"",
+        ] {
+            let crates = "server/tree/ server/storage/ server/backups/ server/consensus/ operator/api/";
+            assert_is_about(Upgrade, |file| covers(crates, &[file.to_owned()]) && read(file).contains(mark));
+        }
+    }
+
+    #[test]
+    fn the_nightly_workflow_has_every_long_stage_and_a_release_needs_it() {
+        let nightly = read(".github/workflows/nightly.yaml");
+        let matrix = nightly.lines().skip_while(|line| line.trim() != "stage:").skip(1);
+        let listed: Vec<_> = matrix.map_while(|line| line.trim().strip_prefix("- ")).collect();
+        assert_eq!(listed, Vec::from_iter(Stage::long().into_iter().map(Stage::name)));
+        let release = read(".github/workflows/release.yaml");
+        assert!(
+            release.contains(
+                "  test:\n    uses: ./.github/workflows/nightly.yaml\n  publish:\n    needs: test\n"
+            )
+        );
     }
 }
