@@ -21,6 +21,7 @@ mod kazoo;
 mod local;
 mod migration;
 mod plain;
+mod protos;
 mod release;
 mod servers;
 mod test;
@@ -76,6 +77,8 @@ enum Command {
     Torture(torture::Options),
     /// Write crds/*.yaml and docs/reference/resources.md from the types in operator/api.
     Crds,
+    /// Write the Rust code of the .proto files.
+    Protos,
     /// Build a released commit, and record its data and its interface in testing/releases/recorded.
     Fixtures {
         /// A commit that testing/releases/src/lib.rs lists.
@@ -132,6 +135,7 @@ fn run() -> Result<()> {
         Command::Migration(options) => migration::run(&checkout, &options, &progress),
         Command::Torture(options) => torture::run(&checkout, &options, &progress),
         Command::Crds => crds::write(&checkout),
+        Command::Protos => protos::write(&checkout),
         Command::Fixtures { commit } => fixtures::record(&checkout, &commit),
         Command::Cluster(Cluster::Up) => local::cluster_up(&checkout, &progress).map(drop),
         Command::Cluster(Cluster::Down) => local::down(&checkout, &progress),

@@ -10,8 +10,8 @@ pub mod insight;
 pub mod roles;
 pub mod users;
 
-/// Types, client and server of `zkensemble.admin.v1`, generated from `proto/admin.proto`.
+/// Types, client and server of `zkensemble.admin.v1`, which `cargo xtask protos` generates from `proto/admin.proto`.
 #[allow(clippy::all, unused_qualifications, rust_2018_idioms)]
 pub mod v1 {
-    tonic::include_proto!("zkensemble.admin.v1");
+    include!("../proto/zkensemble.admin.v1.rs");
 }

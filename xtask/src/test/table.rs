@@ -12,7 +12,7 @@ use super::stage::{Row, Use, stages};
 use super::work::{self, ENSEMBLES_AT_A_TIME, FLUX_REBUILD, KILLED_RESTORE, PROGRAMS_AT_A_TIME};
 use super::{links, linters};
 use crate::image::dockerfile;
-use crate::{console, differences, gaps, kazoo, local, migration, torture, up};
+use crate::{console, differences, gaps, kazoo, local, migration, protos, torture, up};
 
 const KUBERNETES: Need = Privileges("the local Kubernetes");
 const MOUNTS: Need = Privileges("namespaces and mounts");
@@ -81,6 +81,11 @@ stages! {
     /// Lint: run Clippy. A warning is a failure.
     Lints: Row {
         work: |run| run.clippy(&["--all-targets"]),
+        ..LINT
+    },
+    /// Lint: check that the generated code of the .proto files is current.
+    Protos: Row {
+        work: |run| protos::check(run.checkout).and_then(|()| run.clippy(&protos::GENERATOR)),
         ..LINT
     },
     /// Lint: run the linters for Python, Go, shell, Java and workflows.

@@ -19,7 +19,7 @@ use crate::transport::peer::Refusal;
 
 #[allow(clippy::all, unused_qualifications, rust_2018_idioms)]
 pub(crate) mod v1 {
-    tonic::include_proto!("zkensemble.peer.v1");
+    include!("../../proto/zkensemble.peer.v1.rs");
 }
 
 use v1::Frame;
