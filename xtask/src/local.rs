@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 
 use anyhow::{Context, Result, ensure};
 use zke_cluster::cluster::Cluster;
-use zke_cluster::inside::{Machine, PAUSE, VOLUMES};
+use zke_cluster::inside::Machine;
 use zke_cluster::{packages, preflight, upstream};
 use zke_kit::checkout::Checkout;
 use zke_kit::program::find;
@@ -20,19 +20,18 @@ pub fn prepare(checkout: &Checkout, progress: &Progress) -> Result<()> {
     preflight::check_networking()
 }
 
-/// Returns all components of the cluster, and builds missing ones.
-pub fn parts(checkout: &Checkout, progress: &Progress) -> Result<Machine> {
-    prepare(checkout, progress)?;
+/// Returns all components of the cluster, after [`crate::up::build`].
+fn parts(checkout: &Checkout, progress: &Progress) -> Result<Machine> {
     Ok(Machine {
         kubernetes: upstream::kubernetes(checkout, progress)?,
-        programs: quick::compile(checkout, &[VOLUMES, PAUSE], progress)?,
+        programs: quick::output(checkout),
         etcd: find("etcd").context("find etcd")?,
         containerd: find("containerd").context("find containerd")?,
         snapshotter: preflight::snapshotter(&checkout.path("target"))?.to_owned(),
     })
 }
 
-/// Starts a cluster with three Ready nodes and no workloads.
+/// Starts a cluster with three Ready nodes and no workloads. Call it after [`crate::up::build`].
 pub fn cluster_up(checkout: &Checkout, progress: &Progress) -> Result<Cluster> {
     let machine = parts(checkout, progress)?;
     let cluster = Cluster::new(checkout.clone(), upstream::kubectl(progress)?);

@@ -7,7 +7,9 @@
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::os::unix::ffi::OsStrExt;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -166,14 +168,19 @@ impl Cluster {
     /// Imports an image on every node that does not have exactly this image yet.
     pub fn import(&self, image: &Image) -> Result<()> {
         let archive = image.archive()?;
-        for node in NODES {
+        let import = |node: NodeNumber| {
             let known = self.ctr(node)?.args(["images", "ls", &format!("name=={}", image.name())]).output();
             if known.is_ok_and(|list| list.contains(&archive.digest)) {
-                continue;
+                return Ok(());
             }
-            self.load(node, archive.bytes.clone()).with_context(|| format!("import {}", image.name()))?;
-        }
-        Ok(())
+            self.load(node, archive.bytes.clone()).with_context(|| format!("import {}", image.name()))
+        };
+        thread::scope(|scope| {
+            let imports = NODES.map(|node| scope.spawn(move || import(node)));
+            imports
+                .into_iter()
+                .try_for_each(|import| import.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })
     }
 
     /// Gives a node the images of an archive, in the format of OCI or of `docker save`.

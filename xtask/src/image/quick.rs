@@ -1,6 +1,7 @@
-//! Compiles static programs for this machine from the same libraries as the tests, which saves minutes. Only the crates
-//! of the workspace and openraft are compiled again.
+//! Compiles static programs for this machine. The tests reuse their libraries, and those of our crates that need no other
+//! settings, which saves minutes.
 
+use std::env;
 use std::path::PathBuf;
 
 use anyhow::Result;
@@ -21,7 +22,9 @@ pub fn compile(checkout: &Checkout, programs: &[&str], progress: &Progress) -> R
         .arg(target_folder(checkout))
         .args(programs.iter().flat_map(|program| ["--bin", program]))
         .env("CARGO_BUILD_BUILD_DIR", checkout.cargo_target())
-        .env("RUSTC_WORKSPACE_WRAPPER", checkout.path(WRAPPER))
+        // Unlike a wrapper for the workspace, this one is not a part of the hash by which Cargo finds a compiled crate.
+        .env("RUSTC_WRAPPER", checkout.path(WRAPPER))
+        .env("OUTER_RUSTC_WRAPPER", env::var_os("RUSTC_WRAPPER").unwrap_or_default())
         .within(BUILD_LIMIT);
     let log = checkout.path("target/build-logs/quick.log");
     progress.step(&format!("build {}", programs.join(", ")), |step| cargo.logged(&log, step))?;

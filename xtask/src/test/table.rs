@@ -143,7 +143,7 @@ stages! {
         subject: "e2e/cluster/src/cluster e2e/cluster/src/inside e2e/cluster/src/supervisor xtask/src/local
             xtask/tests/life_cycle",
         ignored: &["xtask::life_cycle::"],
-        work: |run| local::parts(run.checkout, run.progress).and_then(|_| run.each(1)),
+        work: |run| up::build(run.checkout, run.progress).and_then(|_| run.each(1)),
         ..ON_CLUSTER
     },
     /// Long: install from a registry into an empty cluster, as the manual says.

@@ -139,6 +139,7 @@ pub fn restores(run: &Run<'_>) -> Result<()> {
 pub fn kerberos(run: &Run<'_>) -> Result<()> {
     let zkd = image::kerberos::compile(run.checkout, Profile::Dev, run.progress)?;
     run.clippy(&["--bin=zkd", image::kerberos::FEATURE])?;
+    up::build(run.checkout, run.progress)?;
     local::cluster_up(run.checkout, run.progress)?.import(&image::kerberos::describe(&zkd)?)?;
     run.on_cluster(2)
 }
