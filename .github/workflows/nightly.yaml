@@ -2,6 +2,8 @@ name: Nightly
 on:
   schedule: [{cron: "17 2 * * *"}]
   workflow_dispatch:
+    inputs:
+      search: {description: Search for new faults too, type: boolean, default: true}
   workflow_call:
 permissions: {contents: read}
 jobs:
@@ -63,3 +65,21 @@ jobs:
     - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --only images --only compile --only "$STAGE"
       env:
         STAGE: ${{ matrix.stage }}
+  # A release does not wait for this job, because its inputs change each day.
+  search:
+    if: github.event_name == 'schedule' || inputs.search
+    strategy:
+      fail-fast: false
+      matrix: {kind: [seeds, fuzz]}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - uses: ./.github/actions/prepare
+    - run: cargo xtask search "$KIND"
+      env:
+        KIND: ${{ matrix.kind }}
+    - if: failure() && matrix.kind == 'fuzz'
+      uses: actions/upload-artifact@v4
+      with: {name: fuzz-artifacts, path: fuzz/artifacts}

@@ -23,6 +23,7 @@ mod migration;
 mod plain;
 mod protos;
 mod release;
+mod search;
 mod servers;
 mod test;
 mod torture;
@@ -46,6 +47,9 @@ enum Command {
     Test(test::Options),
     /// Check format, links and licences, and run the linters of all languages.
     Lint,
+    /// Look for new faults with the simulation or the fuzzers.
+    #[command(subcommand)]
+    Search(search::Search),
     /// Build the images of the server and the operator into target/image, without Docker.
     Image(image::Options),
     /// Make all files of a release: images for amd64 and arm64, charts, packages, the command line; see
@@ -122,6 +126,7 @@ fn run() -> Result<()> {
         Command::Down => up::down(&checkout, &progress),
         Command::Test(options) => test::test(&checkout, &options, &progress),
         Command::Lint => test::lint(&checkout, &progress),
+        Command::Search(search) => search::run(&checkout, search, &progress),
         Command::Image(options) => image::write(&checkout, &options, &progress),
         Command::Release(options) => release::run(&checkout, &options, &progress),
         Command::Publish(options) => release::publish::run(&checkout, &options, &progress),
@@ -137,7 +142,9 @@ fn run() -> Result<()> {
         Command::Crds => crds::write(&checkout),
         Command::Protos => protos::write(&checkout),
         Command::Fixtures { commit } => fixtures::record(&checkout, &commit),
-        Command::Cluster(Cluster::Up) => local::cluster_up(&checkout, &progress).map(drop),
+        Command::Cluster(Cluster::Up) => {
+            up::build(&checkout, &progress).and_then(|_| local::cluster_up(&checkout, &progress)).map(drop)
+        }
         Command::Cluster(Cluster::Down) => local::down(&checkout, &progress),
     }
 }
