@@ -121,7 +121,7 @@ async fn delete_log(
     Ok(())
 }
 
-/// Deletes the archives of these rows, and marks those that cannot be deleted.
+/// Deletes the archives of these rows, and marks those that a bucket refuses to delete.
 async fn delete(
     place: &ConnectOptions,
     asked: &Prune,
@@ -140,8 +140,10 @@ async fn delete(
                 destination.bucket.without_encryption_secret().access(place, &location, None).await?;
             let delete = move || Ok(delete_archives(&location, &Volume::default(), &paths, || Ok(access))?);
             for (row, result) in rows.iter_mut().zip(blocking(delete).await?) {
-                if let Err(error) = result {
-                    (row.action, row.reason) = (Action::Failed, Some(error.message));
+                match result {
+                    Err(error) if destination.address.url().is_none() => return Err(error.into()),
+                    Err(error) => (row.action, row.reason) = (Action::Failed, Some(error.message)),
+                    Ok(_) => {}
                 }
             }
         }
