@@ -20,6 +20,7 @@ jobs:
         - fuzz
         - macos
         - arm64
+        - simulation
         - life-cycle
         - install
         - git-ops
@@ -35,12 +36,11 @@ jobs:
         - pravega
         - kerberos
         - dockerfile
-        - click-house
-        - pulsar
-        - simulation
         - kazoo
         - zookeeper-tests
         - torture
+        - click-house
+        - pulsar
         - stores
         - differences
         - migration
