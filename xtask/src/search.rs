@@ -1,11 +1,11 @@
 //! `cargo xtask search`: looks for new faults, with inputs that no earlier run has tried. The nightly workflow runs it.
 
 use std::fs;
-use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Subcommand;
+use serde_json::Value;
 use zke_kit::build::cargo;
 use zke_kit::checkout::Checkout;
 use zke_kit::packages::install_programs;
@@ -68,8 +68,10 @@ fn seeds(checkout: &Checkout, first: u64, count: u64, progress: &Progress) -> Re
 }
 
 fn fuzz(checkout: &Checkout, mut targets: Vec<String>, seconds: u64, progress: &Progress) -> Result<()> {
-    let all = all_targets(&checkout.path("fuzz/fuzz_targets"))?;
-    ensure!(targets.iter().all(|target| all.contains(target)), "the fuzz targets are {}", all.join(", "));
+    let all = all_targets(checkout)?;
+    if let Some(unknown) = targets.iter().find(|target| !all.contains(target)) {
+        bail!("there is no fuzz target {unknown}: use one of {}", all.join(", "));
+    }
     if targets.is_empty() {
         targets = all;
     }
@@ -112,17 +114,30 @@ fn fuzz(checkout: &Checkout, mut targets: Vec<String>, seconds: u64, progress: &
     Ok(())
 }
 
-fn all_targets(folder: &Path) -> Result<Vec<String>> {
-    let files = fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))?.flatten();
-    let mut targets: Vec<_> =
-        files.filter_map(|file| Some(file.path().file_stem()?.to_str()?.to_owned())).collect();
-    targets.sort();
-    Ok(targets)
+fn all_targets(checkout: &Checkout) -> Result<Vec<String>> {
+    let metadata = cargo(checkout).args([
+        "metadata",
+        "--no-deps",
+        "--format-version=1",
+        "--manifest-path=fuzz/Cargo.toml",
+    ]);
+    let metadata: Value = metadata.output()?.parse().context("parse the list of the fuzz targets")?;
+    let targets = metadata["packages"][0]["targets"].as_array().into_iter().flatten();
+    Ok(targets.filter_map(|target| target["name"].as_str()).map(str::to_owned).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_fuzz_targets_are_those_that_the_readme_explains() {
+        let checkout = Checkout::find().unwrap();
+        let (targets, readme) =
+            (all_targets(&checkout).unwrap(), fs::read_to_string(checkout.path("fuzz/README.md")).unwrap());
+        assert!(targets.contains(&"wire".to_owned()));
+        assert_eq!(targets.iter().find(|target| !readme.contains(&format!("`{target}`"))), None);
+    }
 
     #[test]
     fn each_day_has_seeds_of_its_own() {

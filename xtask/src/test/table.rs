@@ -66,13 +66,13 @@ stages! {
         work: work::dependencies,
         ..LINT
     },
-    /// Build the images, and the programs of the local Kubernetes.
+    /// Quick: build the images, and the programs of the local Kubernetes.
     Images: Row {
         group: Quick, needs: &[KUBERNETES],
         work: |run| up::build(run.checkout, run.progress).map(drop),
         ..BUILD
     },
-    /// Compile all tests, and check that each belongs to a stage.
+    /// Quick: compile all tests, and check that each belongs to a stage.
     Compile: Row {
         group: Quick,
         work: work::compile,
@@ -164,7 +164,7 @@ stages! {
         work: work::git_ops,
         ..ON_CLUSTER
     },
-    /// Create, scale, update, back up and restore an ensemble on the local Kubernetes.
+    /// Quick: create, scale, update, back up and restore an ensemble on the local Kubernetes.
     MainJob: Row {
         group: Quick,
         ignored: &["e2e::main_job::"],
@@ -318,21 +318,21 @@ stages! {
         work: |run| dockerfile::check(run.checkout, run.progress).and_then(|()| run.on_cluster(1)),
         ..FULL_CLUSTER
     },
-    /// Run a few random seeds of the simulation.
+    /// Quick: run a few random seeds of the simulation.
     Seeds: Row {
         group: Quick, machine: Use::SpareTime,
         plain: &["sim::random::"],
         work: work::seeds,
         ..SERVERS
     },
-    /// Run the unit tests, and the tests of whole libraries.
+    /// Quick: run the unit tests, and the tests of whole libraries.
     Unit: Row {
         group: Quick,
         plain: &[""],
         work: |run| run.in_groups(PROGRAMS_AT_A_TIME),
         ..SERVERS
     },
-    /// Test the client protocol, three real servers with a client library, and the fixtures of the releases.
+    /// Quick: test the client protocol, three real servers with a client library, and the fixtures of the releases.
     Servers: Row {
         group: Quick,
         plain: &["zkd::client::", "released::", "zkd::members::library::"],
