@@ -25,6 +25,7 @@ impl Store {
     }
 
     /// Creates a volume unless it exists. The file gets its name when its file system is complete.
+    #[expect(clippy::disallowed_methods, reason = "the cluster does not outlive a crash of the machine")]
     pub fn create(&self, volume: &str, bytes: u64) -> Result<()> {
         let file = self.file(volume)?;
         if file.exists() {
