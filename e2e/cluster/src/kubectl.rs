@@ -71,6 +71,12 @@ pub fn find_condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     conditions.iter().find(|condition| condition["type"] == kind)
 }
 
+/// The address of a client Service. It stays the same when pods change.
+pub fn client_address(service: &Value) -> Result<String> {
+    let address = service["spec"]["clusterIP"].as_str().context("the client Service has no address")?;
+    Ok(format!("{address}:2181"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,10 +88,4 @@ mod tests {
         assert_eq!(condition(&node, "DiskPressure"), None);
         assert_eq!(condition(&json!({}), "Ready"), None);
     }
-}
-
-/// The address of a client Service. It stays the same when pods change.
-pub fn client_address(service: &Value) -> Result<String> {
-    let address = service["spec"]["clusterIP"].as_str().context("the client Service has no address")?;
-    Ok(format!("{address}:2181"))
 }
