@@ -142,9 +142,7 @@ fn run() -> Result<()> {
         Command::Crds => crds::write(&checkout),
         Command::Protos => protos::write(&checkout),
         Command::Fixtures { commit } => fixtures::record(&checkout, &commit),
-        Command::Cluster(Cluster::Up) => {
-            up::build(&checkout, &progress).and_then(|_| local::cluster_up(&checkout, &progress)).map(drop)
-        }
+        Command::Cluster(Cluster::Up) => up::bare_cluster(&checkout, &progress).map(drop),
         Command::Cluster(Cluster::Down) => local::down(&checkout, &progress),
     }
 }

@@ -122,6 +122,16 @@ pub fn up_here(checkout: &Checkout, progress: &Progress) -> Result<()> {
     Ok(())
 }
 
+/// Starts the local Kubernetes without the operator. It builds only if the programs of the nodes are missing, because
+/// Cargo would wait for every other build.
+pub fn bare_cluster(checkout: &Checkout, progress: &Progress) -> Result<Cluster> {
+    match [VOLUMES, PAUSE].iter().all(|program| quick::output(checkout).join(program).exists()) {
+        true => local::prepare(checkout, progress)?,
+        false => drop(build(checkout, progress)?),
+    }
+    local::cluster_up(checkout, progress)
+}
+
 /// Builds the images, the command line and the programs of the local Kubernetes. Meanwhile, it gets Kubernetes and Helm.
 pub fn build(checkout: &Checkout, progress: &Progress) -> Result<(Images, PathBuf)> {
     local::prepare(checkout, progress)?;

@@ -12,7 +12,7 @@ use super::contents;
 use super::programs::{self, Test};
 use super::stage::{LIMIT, Stage};
 use crate::image::{self, Profile, SERVER, quick};
-use crate::{console, local, up};
+use crate::{console, up};
 
 pub const KILLED_RESTORE: &str =
     "e2e::restore::in_place::a_restore_goes_forward_if_the_operator_is_killed_at_each_step";
@@ -139,8 +139,7 @@ pub fn restores(run: &Run<'_>) -> Result<()> {
 pub fn kerberos(run: &Run<'_>) -> Result<()> {
     let zkd = image::kerberos::compile(run.checkout, Profile::Dev, run.progress)?;
     run.clippy(&["--bin=zkd", image::kerberos::FEATURE])?;
-    up::build(run.checkout, run.progress)?;
-    local::cluster_up(run.checkout, run.progress)?.import(&image::kerberos::describe(&zkd)?)?;
+    up::bare_cluster(run.checkout, run.progress)?.import(&image::kerberos::describe(&zkd)?)?;
     run.on_cluster(2)
 }
 
