@@ -59,6 +59,8 @@ impl Group {
         let pipe = || self.pipe.try_clone().context("share the pipe");
         let child = attached()
             .args(program)
+            // With this variable, Python writes each argument of `print` alone, so that lines get mixed.
+            .env_remove("PYTHONUNBUFFERED")
             .stdin(Stdio::null())
             .stdout(pipe()?)
             .stderr(pipe()?)
