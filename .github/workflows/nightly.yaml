@@ -60,9 +60,9 @@ jobs:
       with: {persist-credentials: false, fetch-depth: 0}
     - uses: ./.github/actions/prepare
     - uses: actions/setup-go@v6
-      with: {go-version-file: e2e/kubernetes/go.mod, cache: false}
+      with: {go-version-file: e2e/kubernetes/cert-manager/go.mod, cache: false}
     # With --only, a stage that cannot run is a failure.
-    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --only images --only compile --only "$STAGE"
+    - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --only images --only compile --only "$STAGE"
       env:
         STAGE: ${{ matrix.stage }}
   # A release does not wait for this job, because its inputs change each day.

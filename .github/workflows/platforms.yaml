@@ -23,7 +23,7 @@ jobs:
       with: {install_only: true}
     - name: Follow the install page
       run: |
-        awk '/^## / { inside = /^## On kind/ } /^```$/ { code = 0 } inside && code && !/^minikube/; /^```sh/ { code = 1 }' \
+        awk '/^## / { inside = /^## (On kind|The command line)/ } /^```$/ { code = 0 } inside && code && !/^minikube/; /^```sh/ { code = 1 }' \
           docs/getting-started/install.md > "$RUNNER_TEMP/steps"
         bash -ex "$RUNNER_TEMP/steps"
         test "$(zke get /hello)" = world
@@ -67,11 +67,12 @@ jobs:
     - name: Back up a server whose directory has a long path
       run: |
         data=$(mktemp -d)/$(printf %0120d 0)
-        target/debug/zkd --data-dir "$data" &
+        zkd=target/plain-start/debug/zkd
+        "$zkd" --data-dir "$data" &
         trap 'kill %1' EXIT
         for _ in {1..60}; do target/release/zke --data-dir "$data" set /hello world && break; sleep 1; done
         test "$(target/release/zke --data-dir "$data" get /hello)" = world
-        target/debug/zkd backup --socket "$data/admin.sock" --name first --to "$RUNNER_TEMP/backups"
+        "$zkd" backup --socket "$data/admin.sock" --name first --to "$RUNNER_TEMP/backups"
     # release.yaml packs it for krew.
     - uses: actions/upload-artifact@v4
       with:

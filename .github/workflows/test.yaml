@@ -14,8 +14,8 @@ jobs:
       with: {persist-credentials: false}
     - uses: ./.github/actions/prepare
     - uses: actions/setup-go@v6
-      with: {go-version-file: e2e/kubernetes/go.mod, cache: false}
+      with: {go-version-file: e2e/kubernetes/cert-manager/go.mod, cache: false}
     # The local Kubernetes needs root.
-    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test
-    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask lint
-    - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --extended
+    - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test
+    - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask lint
+    - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --extended

@@ -47,7 +47,7 @@ enum Command {
     Test(test::Options),
     /// Check format, links and licences, and run the linters of all languages.
     Lint,
-    /// Look for new faults with the simulation or the fuzzers.
+    /// Look for new faults with the simulation or the fuzzers, or for advisories about dependencies.
     #[command(subcommand)]
     Search(search::Search),
     /// Build the images of the server and the operator into target/image, without Docker.

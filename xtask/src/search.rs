@@ -1,4 +1,4 @@
-//! `cargo xtask search`: looks for new faults, with inputs that no earlier run has tried. The nightly workflow runs it.
+//! `cargo xtask search`: looks for new faults, with inputs that no earlier run has tried. Scheduled workflows run it.
 
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
@@ -11,6 +11,7 @@ use zke_kit::checkout::Checkout;
 use zke_kit::packages::install_programs;
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
+use zke_kit::python;
 
 /// The distance between the first seeds of two days. No run has more seeds.
 const SEEDS_PER_DAY: u64 = 10_000;
@@ -40,6 +41,8 @@ pub enum Search {
         /// The targets [default: all]
         targets: Vec<String>,
     },
+    /// Look up the dependencies in RustSec's advisories, which are downloaded from GitHub.
+    Advisories,
 }
 
 pub fn run(checkout: &Checkout, search: Search, progress: &Progress) -> Result<()> {
@@ -49,7 +52,18 @@ pub fn run(checkout: &Checkout, search: Search, progress: &Progress) -> Result<(
             seeds(checkout, first.unwrap_or(today), count, progress)
         }
         Search::Fuzz { seconds, targets } => fuzz(checkout, targets, seconds, progress),
+        Search::Advisories => advisories(checkout, progress),
     }
+}
+
+fn advisories(checkout: &Checkout, progress: &Progress) -> Result<()> {
+    let deny = Program::new(python::cargo_deny(progress)?).args(["check", "advisories"]);
+    ensure!(
+        deny.directory(checkout.root()).within(LIMIT).shown()?,
+        "the check for advisories has failed; update each crate that is named above, or give a reason to ignore its \
+         advisory in deny.toml"
+    );
+    Ok(())
 }
 
 fn first_seed(since_1970: Duration) -> u64 {

@@ -211,7 +211,7 @@ fn run(
             failed.push(name);
         }
     }
-    // The server of the image needs a third of the CPU time of the debug build.
+    // The server of the image needs less CPU time than the debug build.
     let has_image = first.contains(&Stage::Images) && !failed.contains(&Stage::Images.name());
     let zkd = has_image.then(|| quick::output(checkout).join(SERVER));
     if !rest.is_empty() {

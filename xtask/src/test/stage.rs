@@ -201,10 +201,12 @@ mod tests {
         let listed: Vec<_> = matrix.map_while(|line| line.trim().strip_prefix("- ")).collect();
         assert_eq!(listed, Vec::from_iter(Stage::long().into_iter().map(Stage::name)));
         let release = read(".github/workflows/release.yaml");
-        assert!(
-            release.contains(
-                "  test:\n    uses: ./.github/workflows/nightly.yaml\n  publish:\n    needs: test\n"
-            )
-        );
+        for part in [
+            "  test:\n    uses: ./.github/workflows/nightly.yaml\n  build:\n    needs: test\n",
+            "  check:\n    needs: build\n",
+            "  publish:\n    needs: check\n    if: github.event_name == 'push'\n",
+        ] {
+            assert!(release.contains(part), "{part}");
+        }
     }
 }

@@ -21,7 +21,7 @@ pub const KILLED_RESTORE: &str =
 pub const FLUX_REBUILD: &str =
     "e2e::restore::flux::flux_brings_the_data_back_after_the_namespace_was_deleted";
 
-/// The checks of `deny.toml`. Advisories are not included, because a new one must not fail an
+/// The checks of `deny.toml`. Advisories are left to `cargo xtask search`, because a new one must not fail an
 /// unrelated change.
 const DENY: [&str; 4] = ["check", "bans", "licenses", "sources"];
 
