@@ -1,4 +1,5 @@
 //! Writes `docs/reference/resources.md` from the schemas of the CustomResourceDefinitions: one row for every field.
+//! An object that occurs in several places has its rows only in the first.
 
 use serde_json::{Value, json};
 
@@ -19,6 +20,9 @@ const LIMITS: [(&str, &str, &str); 5] = [
     ("maxProperties", "at most ", " entries"),
 ];
 
+/// The objects that have rows already: their fields, their kind and their path.
+type Described = Vec<(Value, String, String)>;
+
 /// Returns the page in Markdown.
 pub fn reference() -> String {
     let crds: Vec<_> = crate::crds().iter().map(|crd| json!(crd.spec)).collect();
@@ -28,7 +32,8 @@ pub fn reference() -> String {
         let purpose = prose(&schema(crd)["description"]);
         page += &format!("| [{kind}](#{}) | `{short}` | {purpose} |\n", kind.to_lowercase());
     }
-    page.extend(crds.iter().map(section));
+    let mut described = Described::new();
+    page.extend(crds.iter().map(|crd| section(crd, &mut described)));
     page
 }
 
@@ -36,7 +41,7 @@ fn schema(crd: &Value) -> &Value {
     &crd["versions"][0]["schema"]["openAPIV3Schema"]
 }
 
-fn section(crd: &Value) -> String {
+fn section(crd: &Value, described: &mut Described) -> String {
     let (kind, version) = (text(&crd["names"]["kind"]), text(&crd["versions"][0]["name"]));
     let mut page = format!("\n## {kind}\n\n`apiVersion: {}/{version}`\n", crate::GROUP);
     let parts = &schema(crd)["properties"];
@@ -44,19 +49,32 @@ fn section(crd: &Value) -> String {
     for part in ["spec", "status"] {
         page += &format!("\n### {kind} {part}\n\n");
         page += "| field | type | default | description |\n| --- | --- | --- | --- |\n";
-        add_rows(&mut page, part, &parts[part]);
+        add_rows(&mut page, &kind, part, &parts[part], described);
     }
     page
 }
 
 /// Adds a row for each field below `path`.
-fn add_rows(page: &mut String, path: &str, object: &Value) {
+fn add_rows(page: &mut String, kind: &str, path: &str, object: &Value, described: &mut Described) {
     for (inner, mark) in [("items", "[]"), ("additionalProperties", ".*")] {
         if let Some(inner) = object.get(inner) {
-            add_rows(page, &format!("{path}{mark}"), inner);
+            add_rows(page, kind, &format!("{path}{mark}"), inner, described);
         }
     }
-    for (name, field) in object["properties"].as_object().into_iter().flatten() {
+    let Some(fields) = object["properties"].as_object() else { return };
+    // A single row is easier to read than a reference to it.
+    if fields.len() > 1 {
+        let content = json!([fields, object["required"]]);
+        if let Some((_, first_kind, first)) = described.iter().find(|(other, ..)| *other == content) {
+            let anchor =
+                format!("{}-{}", first_kind.to_lowercase(), first.split('.').next().unwrap_or(first));
+            *page +=
+                &format!("| `{path}.…` | | | The fields of `{first}` in a [{first_kind}](#{anchor}). |\n");
+            return;
+        }
+        described.push((content, kind.to_owned(), path.to_owned()));
+    }
+    for (name, field) in fields {
         let default = match &field["default"] {
             Value::Null if list(&object["required"]).any(|required| required == name) => {
                 "required".to_owned()
@@ -68,7 +86,7 @@ fn add_rows(page: &mut String, path: &str, object: &Value) {
         let about: Vec<_> = [prose(&field["description"])].into_iter().chain(rules(field)).collect();
         let path = format!("{path}.{name}");
         *page += &format!("| `{path}` | {} | {default} | {} |\n", with_limits(field), about.join("<br>"));
-        add_rows(page, &path, field);
+        add_rows(page, kind, &path, field, described);
     }
 }
 
@@ -137,5 +155,18 @@ mod tests {
         ] {
             assert!(page.contains(row), "{row}");
         }
+    }
+
+    #[test]
+    fn only_an_object_with_equal_fields_refers_to_the_first() {
+        let pair = |kind| json!({"properties": {"a": {"type": "string"}, "b": {"type": kind}}});
+        let spec =
+            json!({"properties": {"one": pair("string"), "other": pair("integer"), "same": pair("string")}});
+        let mut page = String::new();
+        add_rows(&mut page, "ZkUser", "spec", &spec, &mut Described::new());
+        assert!(page.contains("| `spec.other.b` | integer |") && !page.contains("`spec.same.a`"), "{page}");
+        assert!(
+            page.ends_with("| `spec.same.…` | | | The fields of `spec.one` in a [ZkUser](#zkuser-spec). |\n")
+        );
     }
 }
