@@ -26,7 +26,8 @@ fn the_quick_start_works_with_the_images_of_the_dockerfile() -> Result<()> {
 fn quick_start(scenario: &Scenario) -> Result<()> {
     scenario.upgrade_operator(&[&format!(r#"image.repository="{REGISTRY}/zke-operator""#)])?;
     let page = document::read(scenario, "docs/getting-started/install.md")?;
-    let mut blocks = commands(section(&page, "## On kind or minikube").unwrap_or_default());
+    let parts = ["## On kind or minikube", "## The command line"].map(|heading| section(&page, heading));
+    let mut blocks: Vec<_> = parts.into_iter().flatten().flat_map(commands).collect();
     blocks.retain(|block| block.starts_with("kubectl ") || block.starts_with("zke "));
     ensure!(
         blocks.len() == 2,

@@ -30,7 +30,7 @@ fn the_history_shows_who_deleted_a_subtree_and_one_command_puts_it_back() -> Res
 
     let page = read(&scenario, "docs/tasks/restore-moment.md")?;
     let (accident, repair) = page.split_once("## Put it back").context("the page has no repair")?;
-    let (accident, search) = accident.split_once("Half a minute later").context("the page has no pause")?;
+    let (accident, search) = accident.split_once("When the archiver has").context("the page has no pause")?;
     follow(accident)?;
     archived(&scenario, "nightly")?;
     follow(&search.replace("--since 1h", "--since 1h | tee history"))?;
