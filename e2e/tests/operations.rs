@@ -167,14 +167,14 @@ fn the_status_shows_why_the_server_does_not_start() -> Result<()> {
     let mut manifest = zke_e2e::ensemble::manifest("zk", 1);
     manifest["spec"]["suspend"] = json!(true);
     scenario.apply(&manifest)?;
-    // Without the group, the member cannot read its key. Only a JSON patch keeps a null.
+    // Without the group, the member cannot write to its volume. Only a JSON patch keeps a null.
     let patch = json!([
         {"op": "add", "path": "/spec/podTemplate/spec", "value": {"securityContext": {"fsGroup": null}}},
         {"op": "remove", "path": "/spec/suspend"},
     ]);
     scenario.run(&format!("patch zke zk --type=json --patch={patch}"))?;
     let has_cause = |status: &Value| {
-        ["exit code 1: cannot use TLS", "Permission denied"]
+        ["exit code 1: ", "cannot write to /var/lib/zkd", "Permission denied"]
             .iter()
             .all(|part| status.to_string().contains(part))
     };
