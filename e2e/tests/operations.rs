@@ -174,7 +174,7 @@ fn the_status_shows_why_the_server_does_not_start() -> Result<()> {
     ]);
     scenario.run(&format!("patch zke zk --type=json --patch={patch}"))?;
     let has_cause = |status: &Value| {
-        ["exit code 1: ", "cannot write to /var/lib/zkd", "Permission denied"]
+        ["exit code 1: cannot start this server: cannot write to /var/lib/zkd", "Permission denied"]
             .iter()
             .all(|part| status.to_string().contains(part))
     };
