@@ -56,5 +56,9 @@ fn the_commands_of_the_readme_work_after_up() -> Result<()> {
         commands.iter().filter_map(|block| block.strip_prefix("source target/local/env\n")).collect();
     let output = zke_e2e::document::typed(&scenario, &after_up)?;
     ensure!(output.contains("quickstart-2") && output.trim_end().ends_with("world"), "{output}");
+    // The reader types these commands after the tests, and should see the README's output.
+    if output.contains("created /hello") {
+        zke_e2e::document::typed(&scenario, "zke rm /hello")?;
+    }
     Ok(())
 }
