@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{AsyncRuntime, LinearizerOption, Raft};
+use openraft::{AsyncRuntime, LinearizerOption, Raft, RaftState};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::member::Member;
 use crate::options::Options;
@@ -91,6 +91,18 @@ impl<R: AsyncRuntime> Core<R> {
     /// Returns the server metrics for a task that waits for their changes.
     pub(crate) fn watch_server(&self) -> ServerMetrics<R> {
         self.server_metrics.subscribe()
+    }
+
+    /// Reads the state of Raft, after it has handled all earlier messages. Returns `None` if it has stopped.
+    ///
+    /// The caller may stop waiting. With `Raft::with_raft_state`, that logs an error.
+    pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&RaftState<TypeConfig<R>>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (answer, answered) = oneshot::channel();
+        self.raft.external_request(|state| drop(answer.send(read(state)))).await.ok()?;
+        answered.await.ok()
     }
 
     pub(crate) fn membership(&self) -> RaftStoredMembership {

@@ -223,7 +223,7 @@ impl<R: AsyncRuntime> Core<R> {
         let begins_to_lead = self.raft.server_metrics().borrow_watched().state == ServerState::Leader;
         if begins_to_lead {
             // These metrics change a moment before those that `read_as_leader` reads. Raft answers after both.
-            self.raft.with_raft_state(|_| ()).await.ok()?;
+            self.query(|_| ()).await?;
             if let Some(seen) = self.read_as_leader() {
                 return Some(seen);
             }
@@ -238,7 +238,7 @@ impl<R: AsyncRuntime> Core<R> {
             // time of a flush.
             return Some(RaftObservation { role, heard_ms_ago: Some(since_leader_ms) });
         }
-        let last_contact = self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()?;
+        let last_contact = self.query(|state| state.vote_last_modified()).await?;
         Some(RaftObservation { role, heard_ms_ago: last_contact.map(ms_ago) })
     }
 

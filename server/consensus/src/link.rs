@@ -312,8 +312,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// Returns how much longer this member waits after its last message from a leader or a candidate: until the voters
     /// stop refusing their votes, and until a distant candidate has had the time to win.
     async fn wait_left(&self) -> Option<Duration> {
-        let last_contact =
-            self.core.raft.with_raft_state(|state| state.vote_last_modified()).await.ok()??;
+        let last_contact = self.core.query(|state| state.vote_last_modified()).await??;
         let wait_ms = LEADER_LEASE_MS.max(self.core.leader_round_trip.lock().election_ms());
         Duration::from_millis(wait_ms).checked_sub(last_contact.elapsed())
     }

@@ -8,6 +8,7 @@ mod http;
 mod identities;
 mod keeper;
 mod limits;
+mod logs;
 mod many;
 mod multi;
 mod nodes;

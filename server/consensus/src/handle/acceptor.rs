@@ -114,7 +114,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
                 let frame = stream.incoming.recv().await?;
                 if queued_bytes > QUEUED_BYTES_MAX {
                     // Raft answers after it has given all earlier entries to the log.
-                    inner.core.raft.with_raft_state(|_| ()).await.ok()?;
+                    inner.core.query(|_| ()).await?;
                     queued_bytes = 0;
                 }
                 queued_bytes += frame.len();

@@ -149,7 +149,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// Returns the members in the membership on this disk, from Raft itself. Directly after a start,
     /// [`MemberHandle::status`] may not contain them yet. Empty if Raft has stopped.
     pub async fn members(&self) -> BTreeMap<MemberId, PeerNode> {
-        let members = self.parts.core.raft.with_raft_state(|state| {
+        let members = self.parts.core.query(|state| {
             let membership = state.membership_state.effective().membership().clone();
             membership.nodes().map(|(id, node)| (MemberId(*id), node.clone())).collect()
         });
