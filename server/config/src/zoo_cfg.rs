@@ -29,7 +29,11 @@ pub enum Trusted {
 /// Returns the configuration for `--data-dir` alone. It is meant for a laptop, so it listens only on loopback.
 pub fn standalone(settings: &mut Settings, data_dir: &Path) -> Result<Config, ConfigError> {
     let here = Host::parse("127.0.0.1");
-    let clients = Some(Listen { host: here.clone(), port: 2181 });
+    let port = settings.take_port("clientPort").and_then(|setting| {
+        let warn = |_: &_| settings.warn(&setting, "this is not a port, so the server uses 2181");
+        setting.port().inspect_err(warn).ok()
+    });
+    let clients = Some(Listen { host: here.clone(), port: port.unwrap_or(2181) });
     let directories = Directories { data: data_dir.to_owned(), log: data_dir.to_owned() };
     let mut security = Security::take(settings, None)?;
     if let Some(secure) = &mut security.secure_clients {

@@ -12,7 +12,8 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
-    /// Run a single server on 127.0.0.1:2181, with its data in this directory and no configuration file
+    /// Run a single server on 127.0.0.1:2181, with its data in this directory and no configuration file. For another
+    /// port, add -DclientPort=PORT
     #[arg(long, value_name = "DIR", conflicts_with = "config")]
     pub data_dir: Option<PathBuf>,
 

@@ -248,6 +248,24 @@ fn a_data_dir_without_a_config_file_configures_a_standalone_server_on_loopback()
 }
 
 #[test]
+fn a_data_dir_without_a_config_file_takes_another_client_port_but_stays_on_loopback() {
+    for (text, port, warning) in [
+        ("clientPort=2182", 2182, None),
+        // Kubernetes sets such a ZKD_CLIENT_PORT for a Service named zkd-client.
+        ("clientPort=tcp://10.0.0.1:80", 2181, Some("this is not a port, so the server uses 2181")),
+        ("clientPortAddress=0.0.0.0", 2181, Some("clientPortAddress has no effect here")),
+    ] {
+        let properties = vec![property(text).expect("a property")];
+        let arguments =
+            Arguments { config: None, data_dir: Some("/data".into()), properties, pod_name: None };
+        let Loaded { config, warnings } = crate::config::load(&arguments).expect("valid");
+        assert_eq!(config.clients, Some(listen("127.0.0.1", port)));
+        let endings: Vec<_> = warnings.iter().filter_map(|warning| warning.rsplit(": ").next()).collect();
+        assert_eq!(endings, warning.as_slice());
+    }
+}
+
+#[test]
 fn invalid_values_are_refused_with_advice_on_how_to_fix_them() {
     for (line, problem) in [
         ("tickTime=0", "write a whole number above 0"),
