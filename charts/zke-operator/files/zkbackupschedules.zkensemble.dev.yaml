@@ -822,7 +822,7 @@ spec:
                 - completionTime
                 type: object
               log:
-                description: The archive of the log. The condition LogArchived says whether it is up to date.
+                description: The archived log. The condition LogArchived says whether it is up to date.
                 nullable: true
                 properties:
                   chain:
@@ -853,7 +853,7 @@ spec:
                     type: object
                   lastGap:
                     description: >-
-                      The last interruption of the archive. Moments between two periods cannot be
+                      The last gap in the archived log. Moments between two periods cannot be
                       restored.
                     nullable: true
                     properties:

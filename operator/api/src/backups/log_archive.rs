@@ -15,7 +15,7 @@ const TIME: &str =
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogArchive {}
 
-/// The archive of the log. The condition LogArchived says whether it is up to date.
+/// The archived log. The condition LogArchived says whether it is up to date.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LogStatus {
@@ -58,7 +58,7 @@ pub struct Chain {
     pub until: Time,
 }
 
-/// The last interruption of the archive. Moments between two periods cannot be restored.
+/// The last gap in the archived log. Moments between two periods cannot be restored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Gap {
     /// Time at which the gap was noticed.
