@@ -57,7 +57,7 @@ public final class PeerPatch {
         PeerProcess.shutdown(peer);
     }
 
-    /** Runs before a test reads the role of a peer, which it may do right after a reconfig. */
+    /** Runs before a test reads the role of a peer, which it may do right after a start or a reconfig. */
     static final class CurrentRole {
         @Advice.OnMethodEnter
         static void enter(@Advice.Argument(0) int id) {

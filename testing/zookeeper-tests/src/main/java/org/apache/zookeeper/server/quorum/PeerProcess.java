@@ -104,7 +104,7 @@ final class PeerProcess {
     static void updateRole(int id) {
         RUNNING.forEach((thread, process) -> {
             QuorumPeer peer = (QuorumPeer) thread;
-            if (QuorumPeerConfig.isReconfigEnabled() && peer.getMyId() == id && ADDRESSES.containsKey(peer)) {
+            if (peer.getMyId() == id && ADDRESSES.containsKey(peer)) {
                 readRole(peer, process);
             }
         });
