@@ -82,4 +82,18 @@ mod tests {
         assert!(log.starts_with("Some(Vote { term: 5, member: None, committed: true })"), "{log}");
         open(&disk(&VOTE)).expect_err("it begins without a head");
     }
+
+    #[test]
+    fn the_payload_of_an_erased_record_is_never_read_as_a_record() {
+        const HEAD: [u8; 6] = [2, 0, 3, 0, 0, 0];
+        const UNWRITTEN: [u8; 3] = [0, 0, 0];
+        // The second record of an unfinished flush. Its payload looks like a record of a later flush.
+        let mut leftover = vec![6, 1, record::HEADER_BYTES as u8];
+        let mut payload = Vec::new();
+        record::Record::Mark.encode(&mut payload, record::salt(MEMBER), 9, 0);
+        leftover.extend(payload);
+        let disk = disk(&[&HEAD[..], &UNWRITTEN, &leftover].concat());
+        let first = open(&disk).expect("a log with an unfinished flush");
+        assert_eq!(open(&disk.kill()).expect("the same log"), first);
+    }
 }

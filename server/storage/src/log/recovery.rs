@@ -11,6 +11,8 @@
 //! failed and the kernel marked the pages as clean. They are therefore written again and synced before the member uses
 //! them.
 
+use std::ops::Range;
+
 use zke_tree::MemberId;
 
 use super::LogOptions;
@@ -48,8 +50,8 @@ pub(super) struct ReadBack<F> {
     pub segments: Vec<Segment<F>>,
     pub next_seq: u64,
     pub tail: Tail,
-    /// Offsets of records of an unfinished flush after the end of the log.
-    pub leftovers: Vec<u64>,
+    /// The bytes of each record of an unfinished flush after the end of the log.
+    pub leftovers: Vec<Range<u64>>,
 }
 
 /// Recovers the log of `options.member` on `disk`. Returns `None` if there is none.
@@ -77,7 +79,7 @@ fn newest_zeros(disk: &impl Disk) -> Option<Zeros> {
 }
 
 /// The place of the unfinished flush that recovery removes, if any.
-pub(super) fn torn<F>(segments: &[Segment<F>], tail: &Tail, leftovers: &[u64]) -> Option<TornTail> {
+pub(super) fn torn<F>(segments: &[Segment<F>], tail: &Tail, leftovers: &[Range<u64>]) -> Option<TornTail> {
     (!leftovers.is_empty() || tail.started)
         .then(|| TornTail { file: segment::name(last(segments).first_seq), offset: tail.offset })
 }
@@ -250,7 +252,7 @@ fn leftovers<F: DiskFile>(
     offset: u64,
     missing: u64,
     salt: u32,
-) -> Result<Vec<u64>, StorageError> {
+) -> Result<Vec<Range<u64>>, StorageError> {
     const UNWRITTEN: [u8; 4096] = [0; 4096];
     let mut window = Window::new(segment);
     let mut found = Vec::new();
@@ -277,7 +279,7 @@ fn leftovers<F: DiskFile>(
             return Err(StorageError::corrupt(window.name(), offset, what));
         }
         let bytes = frame.encoded_bytes() as u64;
-        found.push(at);
+        found.push(at..at + bytes);
         at += bytes;
     }
     Ok(found)
@@ -288,7 +290,7 @@ fn leftovers<F: DiskFile>(
 fn make_durable<F: DiskFile>(
     segment: &Segment<F>,
     tail: &Tail,
-    leftovers: &[u64],
+    leftovers: &[Range<u64>],
 ) -> Result<(), StorageError> {
     const CHUNK_BYTES: u64 = 1 << 20;
     let name = segment::name(segment.first_seq);
@@ -296,8 +298,12 @@ fn make_durable<F: DiskFile>(
         let name = &name;
         move |source| StorageError::io(attempt, name, source)
     };
-    for &offset in leftovers {
-        segment.file.write_at(offset, &[0; HEADER_BYTES]).map_err(failed("erase the end of"))?;
+    // The search has skipped the payloads, and they may look like records, so they are erased too.
+    for leftover in leftovers {
+        for at in leftover.clone().step_by(CHUNK_BYTES as usize) {
+            let zeros = vec![0; (leftover.end - at).min(CHUNK_BYTES) as usize];
+            segment.file.write_at(at, &zeros).map_err(failed("erase the end of"))?;
+        }
     }
     let mut window = Window::new(segment);
     let mut at = tail.flush_offset;
