@@ -18,7 +18,7 @@ use history::Build;
 pub use interface::Interface;
 
 /// All releases, the oldest first.
-pub const RELEASES: [Release; 4] = [
+pub const RELEASES: [Release; 5] = [
     Release {
         commit: "5ac648060a58c0468709cd78251b97beb2b7bcf6",
         version: "0.1.0",
@@ -40,6 +40,12 @@ pub const RELEASES: [Release; 4] = [
     Release {
         commit: "365a9ede36b3baa1600835238200f9b717c4bedd",
         version: "0.3.0",
+        apply_level: 8,
+        build: Build::QuickStart,
+    },
+    Release {
+        commit: "98df408eadf379b21713e71265c540470700d36a",
+        version: "0.4.0",
         apply_level: 8,
         build: Build::QuickStart,
     },
