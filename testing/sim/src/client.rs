@@ -64,18 +64,38 @@ impl Load {
     }
 }
 
+/// The settings of a client that keeps its session and its member. If it loses its connection, that is a finding.
+#[derive(Clone, Copy, Debug)]
+pub struct Steady {
+    pub member: usize,
+    pub timeout_ms: u64,
+    /// The longest time between two requests.
+    pub pause_ms: u64,
+}
+
 pub struct Client {
     world: World,
     load: Arc<Load>,
     number: usize,
     choices: Choices,
     handle: Handle,
+    steady: Option<Steady>,
+    /// When the last message arrived.
+    heard_us: u64,
 }
 
 impl Client {
-    pub fn new(world: World, load: Arc<Load>, number: usize, habit: Habit) -> Client {
+    pub fn new(world: World, load: Arc<Load>, number: usize, habit: Habit, steady: Option<Steady>) -> Client {
         let choices = Choices::new(world.seed(), number, habit);
-        Client { world, load, number, choices, handle: Handle::new(format!("c{number}")) }
+        Client {
+            world,
+            load,
+            number,
+            choices,
+            handle: Handle::new(format!("c{number}")),
+            steady,
+            heard_us: 0,
+        }
     }
 
     /// Runs until the load is over.
@@ -83,6 +103,13 @@ impl Client {
         while !self.load.is_over() {
             if let Some((stream, conversation)) = self.connect().await {
                 self.use_connection(stream, conversation).await;
+            }
+            if let Some(Steady { member, .. }) = self.steady.filter(|_| !self.load.is_over()) {
+                let (chronicle, name) = (self.world.chronicle(), self.handle.name());
+                let (at_ms, heard_ms) = (chronicle.now_us() / 1_000, self.heard_us / 1_000);
+                chronicle.find(format!(
+                    "QUIET: {name} lost its connection to member {member} at {at_ms} ms, after silence from {heard_ms} ms on"
+                ));
             }
             let pause_ms = self.choices.random.random_range(1..100);
             SimRuntime::sleep(Duration::from_millis(pause_ms)).await;
@@ -92,6 +119,7 @@ impl Client {
     /// Gets a session from some member, and reconnects the old one if possible.
     async fn connect(&mut self) -> Option<(FrameStream, Conversation)> {
         let member = self.choices.random.random_range(0..self.world.machines());
+        let member = self.steady.map_or(member, |steady| steady.member);
         let timeout_ms = if self.handle.has_session() { 0 } else { self.some_timeout_ms() };
         let asked = self.handle.connect_request(timeout_ms);
         let (near, conversation, granted) = open(&self.world, self.number, member, asked).await?;
@@ -101,12 +129,16 @@ impl Client {
             return None;
         }
         self.world.chronicle().saw(self.handle.connected(at_us, granted, format!("m{member}")));
+        self.heard_us = at_us;
         Some((near, conversation))
     }
 
     /// Returns a session timeout, which is the minimum in half of the cases. With a short timeout, a wrong expiry
     /// happens while the client still uses the session.
     fn some_timeout_ms(&mut self) -> i32 {
+        if let Some(steady) = self.steady {
+            return i32::try_from(steady.timeout_ms).expect("some seconds");
+        }
         if self.choices.random.random_bool(0.5) {
             return TIMEOUTS_MS.start;
         }
@@ -123,7 +155,7 @@ impl Client {
             return self.lost();
         }
         let mut closing = false;
-        let mut think = Box::pin(SimRuntime::sleep(self.choices.pause(true)));
+        let mut think = Box::pin(SimRuntime::sleep(self.pause()));
         loop {
             tokio::select! {
                 biased;
@@ -137,13 +169,16 @@ impl Client {
                     }
                 }
                 () = &mut think => {
-                    think = Box::pin(SimRuntime::sleep(self.choices.pause(true)));
+                    think = Box::pin(SimRuntime::sleep(self.pause()));
                     let over = self.load.is_over();
                     if over && self.handle.unanswered() == 0 || self.has_timed_out() {
                         break;
                     }
                     if !over && !closing && self.handle.unanswered() < WINDOW {
                         let op = self.choices.op(&self.next_tag());
+                        if self.steady.is_some() && op == (Op::Close {}) {
+                            continue;
+                        }
                         closing = op == (Op::Close {});
                         if outgoing.send(self.ask(&mut conversation, op)).await.is_err() {
                             break;
@@ -160,8 +195,17 @@ impl Client {
         format!("{}-{}", self.handle.name(), self.load.next_id.load(Relaxed) + 1)
     }
 
+    fn pause(&mut self) -> Duration {
+        let Some(Steady { pause_ms, .. }) = self.steady else { return self.choices.pause(true) };
+        Duration::from_millis(self.choices.random.random_range(pause_ms * 3 / 4..=pause_ms))
+    }
+
     fn has_timed_out(&self) -> bool {
-        self.handle.has_timed_out(self.world.chronicle().now_us())
+        let now_us = self.world.chronicle().now_us();
+        match self.steady {
+            Some(steady) => now_us - self.heard_us > steady.timeout_ms * 1_000 * 2 / 3,
+            None => self.handle.has_timed_out(now_us),
+        }
     }
 
     fn ask(&mut self, conversation: &mut Conversation, op: Op) -> Bytes {
@@ -175,6 +219,7 @@ impl Client {
     /// Handles a message. Returns `Break` after the client has closed its session.
     fn hear(&mut self, message: Message) -> ControlFlow<()> {
         let at_us = self.world.chronicle().now_us();
+        self.heard_us = at_us;
         let reply = match message {
             Message::Event { zxid, event } => {
                 let event = self.handle.event(at_us, zxid, &event).expect("a server tells of nodes");

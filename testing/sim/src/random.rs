@@ -18,7 +18,7 @@ use zke_wire::Id;
 use zke_wire::keeper::Dialect;
 
 use crate::chronicle::{self, Chronicle, Line};
-use crate::client::{self, Client, Load};
+use crate::client::{self, Client, Load, Steady};
 use crate::nemesis::{self, Network, Plan};
 use crate::world::{self, World};
 use crate::{limits, stranger, ttl};
@@ -109,7 +109,8 @@ pub fn judged<F: Future<Output = ()> + Send + 'static>(
 /// Converts a panic message into a finding. Messages of the harness already name their check. All others are assertions
 /// of a member.
 fn finding_of(said: &str) -> String {
-    const ORACLES: [&str; 9] = ["EQ:", "LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:"];
+    const ORACLES: [&str; 10] =
+        ["EQ:", "LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:", "QUIET:"];
     match said {
         said if ORACLES.iter().any(|oracle| said.starts_with(oracle)) => said.to_owned(),
         said => format!("ASSERTION: {said}"),
@@ -203,11 +204,16 @@ impl Crowd {
 
     /// Starts one client for each of these habits.
     pub fn of(world: &World, habits: &[Habit]) -> Crowd {
-        let load = Load::for_clients(habits.len());
-        let run = |(number, habit): (usize, &Habit)| {
-            SimRuntime::spawn(Client::new(world.clone(), load.clone(), number, *habit).run())
+        Crowd::with(world, habits.iter().map(|habit| (*habit, None)).collect())
+    }
+
+    /// Like [`Crowd::of`], but clients can be [`Steady`].
+    pub fn with(world: &World, clients: Vec<(Habit, Option<Steady>)>) -> Crowd {
+        let load = Load::for_clients(clients.len());
+        let run = |(number, (habit, steady))| {
+            SimRuntime::spawn(Client::new(world.clone(), load.clone(), number, habit, steady).run())
         };
-        Crowd { clients: habits.iter().enumerate().map(run).collect(), load }
+        Crowd { clients: clients.into_iter().enumerate().map(run).collect(), load }
     }
 
     /// Checks that a voter answers a `sync`. It may briefly refuse clients if its last lease is

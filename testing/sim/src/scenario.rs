@@ -7,6 +7,7 @@ mod driver;
 mod follow;
 mod old_disks;
 mod rare_commands;
+mod stalls;
 mod subtree;
 
 use zke_handle::Habit;
@@ -27,6 +28,8 @@ pub enum Scenario {
     RareCommands,
     /// Disks that return to earlier copies.
     OldDisks,
+    /// Short stalls and slow disks, which must disturb no client.
+    Stalls,
 }
 
 impl Scenario {
@@ -39,6 +42,7 @@ impl Scenario {
             Scenario::Follow => follow::run(seed),
             Scenario::RareCommands => rare_commands::run(seed),
             Scenario::OldDisks => old_disks::run(seed),
+            Scenario::Stalls => stalls::run(seed),
         }
     }
 }

@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use zke_consensus::AsyncRuntime;
-use zke_sim_runtime::SimRuntime;
+use zke_consensus::runtime::clock::Instant as _;
+use zke_sim_runtime::{SimInstant, SimRuntime};
 use zke_storage::disk::Fault;
 use zke_storage::{Flush, Pace, SimDisk};
 
@@ -29,6 +30,7 @@ pub struct Flushes {
 struct Inner {
     random: StdRng,
     takes_ms: Option<Range<u64>>,
+    hangs_until: Option<SimInstant>,
     under_way: Option<Flush>,
     /// The number of slow flushes, which identifies the current one.
     begun: u64,
@@ -37,13 +39,18 @@ struct Inner {
 impl Flushes {
     pub fn of_disk(seed: u64) -> Flushes {
         let random = StdRng::seed_from_u64(seed);
-        let inner = Inner { random, takes_ms: None, under_way: None, begun: 0 };
+        let inner = Inner { random, takes_ms: None, hangs_until: None, under_way: None, begun: 0 };
         Flushes { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Sets the duration of later flushes. `None` means that they are instant.
     pub fn set_time_ms(&self, takes_ms: Option<Range<u64>>) {
         self.inner.lock().takes_ms = takes_ms;
+    }
+
+    /// Lets no later flush end before this time has passed.
+    pub fn hang(&self, length: Duration) {
+        self.inner.lock().hangs_until = Some(SimInstant::now() + length);
     }
 
     /// The pace for the log of a process on this disk.
@@ -57,8 +64,10 @@ impl Flushes {
 
     fn time(&self) -> Option<Duration> {
         let mut inner = self.inner.lock();
-        let takes_ms = inner.takes_ms.clone()?;
-        Some(Duration::from_millis(inner.random.random_range(takes_ms)))
+        let now = SimInstant::now();
+        let hangs = inner.hangs_until.filter(|until| *until > now).map(|until| until - now);
+        let takes_ms = inner.takes_ms.clone().map(|takes_ms| inner.random.random_range(takes_ms));
+        takes_ms.map(Duration::from_millis).max(hangs)
     }
 
     fn begin(&self, flush: Flush, time: Duration) {

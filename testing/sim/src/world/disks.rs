@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use zke_storage::disk::{Fault, Point};
 use zke_storage::{Disk, DiskFile, SimDisk};
@@ -43,6 +44,11 @@ impl World {
     /// Sets how long each later flush of a member's log takes. `None` means that flushes are instant.
     pub fn set_flush_time_ms(&self, member: usize, takes_ms: Option<Range<u64>>) {
         self.flushes(member).set_time_ms(takes_ms);
+    }
+
+    /// Makes the flushes of a member's log hang for this time.
+    pub fn hang_disk(&self, member: usize, length: Duration) {
+        self.flushes(member).hang(length);
     }
 
     /// The source locations of all changes of a machine's disk.

@@ -49,6 +49,11 @@ fn no_seed_breaks_the_rules_for_old_disks() {
     run_all(Scenario::OldDisks, 10);
 }
 
+#[test]
+fn no_seed_disturbs_a_client_during_short_stalls() {
+    run_all(Scenario::Stalls, 8);
+}
+
 /// Runs the selected seeds. If they include the default ones, they must apply every kind of command of the scenario.
 fn run_all(scenario: Scenario, default_count: u64) {
     let seeds = seeds(default_count);
@@ -68,6 +73,8 @@ fn run_all(scenario: Scenario, default_count: u64) {
             begun.elapsed().as_millis()
         );
         if !outcome.findings.is_empty() {
+            let lines = outcome.lines.iter().map(ToString::to_string);
+            lines.filter(|line| line.contains("| stalls: ")).for_each(|line| println!("{line}"));
             println!("{outcome}");
             failed.push(seed);
         }
