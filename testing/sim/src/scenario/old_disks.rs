@@ -279,6 +279,7 @@ impl Story {
         for member in self.world.running() {
             assert!(self.world.is_well(member), "MODEL: member {member} has failed");
             if self.world.member(member).restart_wanted().now_or_never().is_some() {
+                self.rules.on_isolated(member);
                 self.world.restart(member).await;
             }
         }

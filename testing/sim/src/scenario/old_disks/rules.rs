@@ -5,6 +5,7 @@
 //! - A majority with one history keeps serving.
 //! - The tree of each member that is shut out can be backed up.
 //! - No member gives up a write that it knows to be committed.
+//! - A reported conflict is true.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, Read as _};
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use zke_consensus::{NotServing, Serving};
 use zke_storage::SimDisk;
 use zke_tree::{Applied, SnapshotReader, State, WriteOp};
 
@@ -49,6 +51,8 @@ pub(super) struct Rules {
     record: Arc<Mutex<Record>>,
     /// A majority that has served one history since the last rollback or power loss. Empty if there is none.
     majority: Vec<usize>,
+    /// The members that were isolated since the last rollback. A rollback can remove the cause of an earlier conflict.
+    isolated: BTreeSet<usize>,
 }
 
 #[derive(Default)]
@@ -95,7 +99,7 @@ impl Rules {
         let record = Arc::new(Mutex::new(Record::default()));
         let (watched, recording) = (world.clone(), record.clone());
         world.on_applied(move |member, applied| recording.lock().on_applied(&watched, member, applied));
-        Rules { world: world.clone(), record, majority: Vec::new() }
+        Rules { world: world.clone(), record, majority: Vec::new(), isolated: BTreeSet::new() }
     }
 
     pub(super) fn copy(&self, member: usize, loses_unsynced: bool) -> Copy {
@@ -112,7 +116,12 @@ impl Rules {
         record.replaced.push((member, self.world.disk(member)));
         record.known.insert(member, copy.known.clone());
         self.world.replace_disk(member, copy.disk.fork());
+        self.isolated.clear();
         self.majority.clear();
+    }
+
+    pub(super) fn on_isolated(&mut self, member: usize) {
+        self.isolated.insert(member);
     }
 
     pub(super) fn before_end(&mut self, member: usize, how: End) {
@@ -170,6 +179,7 @@ impl Rules {
             self.world.holds_within(EQUAL_DEADLINE, are_equal).await,
             "EQ: {serving:?} serve different trees"
         );
+        let mut trees = Vec::new();
         for member in 0..self.world.machines() {
             let tree = self.back_up(member).await;
             let mut lost = self.record.lock().known.get(&member).cloned().unwrap_or_default();
@@ -179,7 +189,33 @@ impl Rules {
                 "DUR: member {member} has given up the committed writes {:?}",
                 lost.keys()
             );
+            trees.push(tree);
         }
+        self.judge_conflicts(serving, &trees);
+    }
+
+    /// Checks that an isolated member has a write that the others lack, and that a member in a dispute has met another history.
+    fn judge_conflicts(&self, serving: &[usize], trees: &[State]) {
+        let record = self.record.lock();
+        let has = |member: usize, path: &str| trees[member].exists(path, &[]).is_ok();
+        let has_more = |one, other| record.committed.iter().any(|path| has(one, path) && !has(other, path));
+        for member in 0..trees.len() {
+            let mut others = (0..trees.len()).filter(|other| serving.is_empty() || serving.contains(other));
+            let is_true = match self.world.member(member).serving().get() {
+                Serving::No(NotServing::HistoryConflict) if self.isolated.contains(&member) => {
+                    others.any(|other| has_more(member, other))
+                }
+                Serving::No(NotServing::HistoryDisputed) => others.any(|other| {
+                    has_more(member, other) || has_more(other, member) || self.is_isolated(other)
+                }),
+                _ => continue,
+            };
+            assert!(is_true, "MODEL: member {member} reports a conflict, but the others have its history");
+        }
+    }
+
+    fn is_isolated(&self, member: usize) -> bool {
+        self.world.member(member).serving().get() == Serving::No(NotServing::HistoryConflict)
     }
 
     async fn back_up(&self, member: usize) -> State {
