@@ -24,6 +24,7 @@ use crate::raft::sync_tracker::SILENCE;
 use crate::replica::Replica;
 use crate::runtime::checks::Checks;
 use crate::runtime::clock::Clock;
+use crate::runtime::flushes::Flushes;
 use crate::types::{RaftLogId, RaftStoredMembership, TypeConfig};
 
 /// The time that a barrier waits for a quorum before it is retried. By default openraft waits for 200 ms, and no
@@ -31,8 +32,7 @@ use crate::types::{RaftLogId, RaftStoredMembership, TypeConfig};
 /// same time.
 const BARRIER_WAIT: Duration = Duration::from_secs(1);
 
-/// The time without an answer from a quorum, in milliseconds, after which a leader stops its heartbeats. A leader that
-/// can send but not receive would otherwise prevent the election of a working one.
+/// The time without an answer from a quorum, in milliseconds, after which a leader no longer relies on it.
 pub(crate) const QUORUM_SILENCE_MS_MAX: u64 = 1_000;
 
 pub(crate) struct Core<R: AsyncRuntime> {
@@ -45,6 +45,7 @@ pub(crate) struct Core<R: AsyncRuntime> {
     /// The round trip to the last leader other than this member. Elections assume that all voters are that far away.
     pub(crate) leader_round_trip: Mutex<RoundTrip>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) flushes: Arc<Flushes>,
     pub(crate) checks: Checks<R>,
     pub(crate) options: Options,
     /// Notified when the process must restart because its disk now belongs to a different member, or has a
@@ -60,7 +61,7 @@ impl<R: AsyncRuntime> Core<R> {
         replica: Arc<Replica>,
         proposals: Arc<Proposals>,
         followers: SharedFollowers<R>,
-        clock: Arc<dyn Clock>,
+        flushes: Arc<Flushes>,
         options: Options,
     ) -> Core<R> {
         Core {
@@ -71,7 +72,8 @@ impl<R: AsyncRuntime> Core<R> {
             proposals,
             followers,
             leader_round_trip: Mutex::default(),
-            clock,
+            clock: flushes.clock.clone(),
+            flushes,
             checks: Checks::from_now(),
             options,
             restart: Notify::new(),

@@ -8,7 +8,8 @@
 //! This module only decides when an election begins. Raft decides whether it can succeed: members ask for a pre-vote
 //! first, and refuse it as long as their lease to the leader lasts.
 //!
-//! The constants suit one data centre. Between distant members, the longer times of [`RoundTrip`] replace them.
+//! The constants suit one data centre. Between distant members, the longer times of [`RoundTrip`] replace them, and with
+//! slow disks those of [`Timeouts`].
 //!
 //! [`Timer`] is pure: the caller supplies what was received and how long this process slept.
 
@@ -19,18 +20,16 @@ use std::time::Duration;
 
 use openraft::{AsyncRuntime, ServerState};
 
-use crate::core::{Core, QUORUM_SILENCE_MS_MAX};
+use crate::core::Core;
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX, HEARTBEAT_INTERVAL_MS};
 use crate::runtime::clock::to_ms;
+use crate::timeouts::{LEADER_SILENCE_MS_MIN, Timeouts};
 
 use backoff::Backoff;
 use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 
-/// The silence of a leader, in milliseconds, after which another member may lead. A leader that hangs has to be
-/// replaced before the serving leases of the members end, 1 s after it hangs at the earliest.
-const LEADER_SILENCE_MS_MAX: u64 = 500;
 /// The silence, in milliseconds, after which a member may lead if there is no leader: after an election that failed,
 /// and in a process that has just started.
 const VOTE_SILENCE_MS_MAX: u64 = 150;
@@ -40,10 +39,6 @@ const TURN_MS: u64 = 60;
 /// The minimum time that a member sleeps before it asks for votes, in milliseconds. In this time, a process that was
 /// scheduled late reads its pending messages.
 const LAST_SLEEP_MS: u64 = 100;
-/// The length of each phase, in milliseconds, while a leader without a quorum alternately pauses and resumes its
-/// heartbeats. It resumes them in case no other leader could be elected. A phase is longer than the turns of nine
-/// members plus an election.
-const PHASE_MS: u64 = 1_500;
 
 /// The state of Raft at one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +53,7 @@ impl RaftObservation {
     /// Whether there is a leader that was recently in contact with this member, or with a quorum.
     fn has_leader(self) -> bool {
         matches!(self.role, Role::Leader | Role::Follower { leader_known: true, .. })
-            && self.heard_ms_ago.is_some_and(|ms| ms < LEADER_SILENCE_MS_MAX)
+            && self.heard_ms_ago.is_some_and(|ms| ms < LEADER_SILENCE_MS_MIN)
     }
 }
 
@@ -92,6 +87,7 @@ struct Timer {
     /// The silence after which votes are requested again.
     ask_again_ms: u64,
     round_trip: RoundTrip,
+    timeouts: Timeouts,
 }
 
 impl Timer {
@@ -99,13 +95,14 @@ impl Timer {
     /// the result of [`Backoff::factor`].
     fn check(&mut self, slept_ms: u64, slowdown: u64, seen: RaftObservation) -> (Advice, u64) {
         if std::mem::discriminant(&self.role) != std::mem::discriminant(&seen.role) {
-            *self = Timer { role: seen.role, round_trip: self.round_trip, ..Timer::default() };
+            *self = Timer { role: seen.role, silent_ms: 0, ask_again_ms: 0, ..*self };
         }
         self.silent_ms = (self.silent_ms + slept_ms).min(seen.heard_ms_ago.unwrap_or(u64::MAX));
         match seen.role {
             Role::Leader => {
-                let unheard_ms = self.silent_ms.checked_sub(QUORUM_SILENCE_MS_MAX);
-                let may_send = unheard_ms.is_none_or(|unheard_ms| (unheard_ms / PHASE_MS) % 2 == 1);
+                let unheard_ms = self.silent_ms.checked_sub(self.timeouts.quorum_silence_ms());
+                let may_send = unheard_ms
+                    .is_none_or(|unheard_ms| (unheard_ms / self.timeouts.heartbeat_pause_ms()) % 2 == 1);
                 (if may_send { Advice::SendHeartbeat } else { Advice::Nothing }, HEARTBEAT_INTERVAL_MS)
             }
             Role::Alone => (Advice::AskForVotes, CHECK_INTERVAL_MS),
@@ -115,9 +112,9 @@ impl Timer {
                 let turn_ms = turn * call_ms.max(slowdown * TURN_MS);
                 let vote_ms = slowdown * VOTE_SILENCE_MS_MAX;
                 let expected_ms = if leader_known {
-                    LEADER_SILENCE_MS_MAX.max(call_ms)
+                    self.timeouts.leader_silence_ms().max(call_ms)
                 } else {
-                    self.round_trip.election_ms()
+                    self.round_trip.election_ms() + self.timeouts.election_ms()
                 };
                 let silence_ms = expected_ms.max(vote_ms);
                 self.ask_again_ms = if self.silent_ms < silence_ms + turn_ms {
@@ -172,6 +169,7 @@ impl<R: AsyncRuntime> Core<R> {
                 let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
                 let slowdown = backoff.factor(slept_ms, term, seen.has_leader());
                 timer.round_trip = *self.leader_round_trip.lock();
+                timer.timeouts = self.flushes.timeouts();
                 let (advice, sleep_ms) = timer.check(slept_ms, slowdown, seen);
                 let raft = self.raft.trigger();
                 let done = match advice {
@@ -232,7 +230,7 @@ impl<R: AsyncRuntime> Core<R> {
         let role = self.role();
         let since_leader_ms = self.checks.since_leader_ms();
         if matches!(role, Role::Follower { leader_known: true, .. })
-            && since_leader_ms < LEADER_SILENCE_MS_MAX
+            && since_leader_ms < LEADER_SILENCE_MS_MIN
         {
             // Do not query Raft: that costs more than the rest of this check, and the result would differ only by the
             // time of a flush.

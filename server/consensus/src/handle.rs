@@ -51,6 +51,7 @@ use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::detach;
 use crate::runtime::latest::Latest;
 use crate::space::Space;
+use crate::timeouts::Timeouts;
 use crate::transport::addresses::Addresses;
 use crate::transport::peer::{FrameStream, Hello, Refusal};
 
@@ -94,12 +95,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
         let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), sole_member);
         let leadership = Arc::new(leadership);
-        let serving = Arc::new(ServingState::new(
-            core.clone(),
-            history.clone(),
-            barriers.clone(),
-            volume_watch.flushes.clone(),
-        ));
+        let serving = Arc::new(ServingState::new(core.clone(), history.clone(), barriers.clone()));
         if history.is_final() {
             serving.review();
         }
@@ -112,7 +108,6 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             snapshots: snapshots.clone(),
             space: space.clone(),
             log_room: log_room.clone(),
-            flushes: volume_watch.flushes.clone(),
             note: Default::default(),
         });
         let parts = Arc::new(Parts {
@@ -142,6 +137,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
         let linking = link.clone();
         detach::<R>(async move { linking.run().await });
+        let watching = link.clone();
+        detach::<R>(async move { watching.watch_refusals().await });
         // Purging has its own task, because it waits for a lock that is held while files are deleted and renamed.
         let (purging, room, flushes) = (parts.clone(), log_room.clone(), volume_watch.flushes.clone());
         detach::<R>(async move {
@@ -228,20 +225,25 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// Returns an index at which the log contains every write that was acknowledged before this call. If the
     /// leader is lost, the request is repeated for as long as this member may serve clients.
     pub async fn read_barrier(&self) -> Result<LogIndex, NotServing> {
-        #[cfg(feature = "fault")]
-        if zke_tree::fault::is_on("idle-sync") {
-            return Ok(LogIndex(self.parts.core.replica.applied_index()));
-        }
-        let answer = self.parts.barriers.ask();
         let refused = self.serving().until(|serving| match serving {
             Serving::Yes => None,
             Serving::No(reason) => Some(reason),
         });
         tokio::select! {
             biased;
-            index = answer => index.map(LogIndex).map_err(|_| NotServing::Stopping),
+            index = self.next_barrier() => index.ok_or(NotServing::Stopping),
             reason = refused => Err(reason),
         }
+    }
+
+    /// Like [`read_barrier`](Self::read_barrier), but also waits while this member does not serve. Returns `None` if the
+    /// process ends.
+    pub async fn next_barrier(&self) -> Option<LogIndex> {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("idle-sync") {
+            return Some(LogIndex(self.parts.core.replica.applied_index()));
+        }
+        self.parts.barriers.ask().await.ok().map(LogIndex)
     }
 
     /// Waits at most `wait_max` until this member's view of the membership matches the configuration. Observers that
@@ -301,6 +303,25 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.serving.lease_holds()
     }
 
+    /// Completes when the serving lease is valid.
+    pub async fn leased(&self) {
+        self.parts.serving.leased().await;
+    }
+
+    /// Returns the time since the end of the last serving lease, or 0 while it is valid.
+    pub fn without_lease_ms(&self) -> u64 {
+        self.parts.serving.without_lease_ms()
+    }
+
+    /// Completes when this member has no lease, and waiting cannot help: it was removed, or a majority refuses connections.
+    pub async fn refused(&self) {
+        self.parts.serving.refused().until(|is_refused| is_refused.then_some(())).await;
+    }
+
+    pub fn timeouts(&self) -> Timeouts {
+        self.parts.core.flushes.timeouts()
+    }
+
     /// Whether the tree is empty because a snapshot is being loaded. Not even stale reads are possible then.
     pub fn is_loading(&self) -> bool {
         self.parts.core.replica.is_loading()
@@ -335,7 +356,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             reason = self.raft_stopped() => reason,
             () = self.parts.core.replica.damaged() => DAMAGED.to_owned(),
             () = self.parts.stalls.hung() => {
-                "a disk flush has hung for three seconds, and no other leader is known".to_owned()
+                "a disk flush has hung for longer than syncLimit allows, while the disks of a majority work: check the disk".to_owned()
             }
             index = self.parts.serving.divergence().found() => {
                 self.parts.leadership.leave_diverged().await;

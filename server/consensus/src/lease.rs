@@ -113,8 +113,12 @@ impl ServingLease {
 
     /// Returns how long the lease still holds, in milliseconds.
     pub fn left_ms(&self, now_ms: u64) -> u64 {
-        let granted_until_ms = self.granted_until_ms.load(Ordering::Relaxed);
-        granted_until_ms.min(self.recent_until_ms.load(Ordering::Relaxed)).saturating_sub(now_ms)
+        self.end_ms().saturating_sub(now_ms)
+    }
+
+    /// Returns when the lease ends, or has ended.
+    pub fn end_ms(&self) -> u64 {
+        self.granted_until_ms.load(Ordering::Relaxed).min(self.recent_until_ms.load(Ordering::Relaxed))
     }
 }
 

@@ -15,6 +15,7 @@
 
 mod admin_error;
 mod core;
+mod disk_health;
 mod elections;
 #[cfg(feature = "fault")]
 mod fault;
@@ -35,6 +36,7 @@ mod replica;
 pub mod runtime;
 mod snapshots;
 mod space;
+mod timeouts;
 pub mod transport;
 mod types;
 
@@ -63,5 +65,6 @@ pub use runtime::latest::Latest;
 pub use space::memory_budget::{MeasureMemory, Memory, memory_holds, memory_limit_for};
 pub use space::usage::{Medium, Shortage};
 pub use space::volume_budget::volume_bytes_min;
+pub use timeouts::Timeouts;
 pub use transport::peer::Refusal;
 pub use types::PeerNode;

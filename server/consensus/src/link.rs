@@ -6,6 +6,7 @@
 //! The folder has the barriers of a link, and the decision to serve that depends on them and on the lease.
 
 pub(crate) mod barriers;
+mod refusals;
 pub(crate) mod serving;
 mod touches;
 

@@ -8,6 +8,8 @@ use openraft::{Config, ConfigError, SnapshotPolicy, StepDownPolicy};
 use zke_tree::Settings;
 use zke_wire::Server;
 
+use crate::timeouts::Timeouts;
+
 /// The time after a quorum acknowledged a leader in which no other member can be elected, in milliseconds. A leader
 /// that was killed cannot be replaced earlier.
 pub const LEADER_LEASE_MS: u64 = 200;
@@ -20,6 +22,8 @@ const REMOVED_LEADER_STAYS_MS: u64 = 150;
 pub struct Options {
     /// The smallest session timeout that this ensemble grants. It determines the length of the serving lease.
     pub session_timeout_ms_min: u64,
+    /// `syncLimit` × `tickTime`: the longest stall that a member tolerates. See [`Timeouts`].
+    pub sync_limit_ms: u64,
     /// The time between two searches for containers and TTL nodes that have to be deleted, in milliseconds.
     pub container_check_interval_ms: u64,
     /// A snapshot is taken after this many applied entries. Without a number, the interval grows with the tree.
@@ -72,6 +76,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             session_timeout_ms_min: 4_000,
+            sync_limit_ms: 10_000,
             // The same default as in ZooKeeper.
             container_check_interval_ms: 60_000,
             snapshot_entries: None,
@@ -96,6 +101,11 @@ impl Options {
     /// so a lease that is shorter than its own could end before it is renewed.
     pub(crate) fn lease_ms(&self) -> u64 {
         (self.session_timeout_ms_min / 3).max(LEADER_LEASE_MS)
+    }
+
+    /// Returns the timeouts for fast disks.
+    pub(crate) fn timeouts(&self) -> Timeouts {
+        Timeouts::new(self.lease_ms(), self.sync_limit_ms)
     }
 
     /// Returns the longest round trip from a leader to its quorum at which writes are accepted. The renewal of a serving

@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod dials;
 pub(crate) mod direct;
+mod disk_frame;
 pub mod grpc;
 pub(crate) mod link_frame;
 pub mod peer;

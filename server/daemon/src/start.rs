@@ -378,6 +378,8 @@ fn setup(
         fresh_member_id: rand::random::<u64>().max(1),
         options: Options {
             session_timeout_ms_min,
+            sync_limit_ms: u64::from(config.sync_limit_ticks.unsigned_abs())
+                * u64::from(config.client_options.tick_ms.unsigned_abs()),
             container_check_interval_ms,
             snapshot_entries,
             // Keep a fifth of the entries between two snapshots, as the default settings do.

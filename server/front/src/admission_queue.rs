@@ -1,8 +1,8 @@
 //! Lets clients wait for a moment if they connect while this member does not serve.
 //!
 //! After an election all members serve again within some 200 ms. A client that is refused meanwhile tries the next
-//! server, and some libraries (the one for Go) give up after one round. Connections with a session are not kept:
-//! they are closed when the serving lease ends. A client that has got no answer by then waits here again.
+//! server, and some libraries (the one for Go) give up after one round. A client whose handshake has got no
+//! answer when the serving lease ends waits here again.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -4,15 +4,16 @@
 //! caller supplies the randomness. Only latencies are measured with the machine's own clock, and no decision depends on
 //! them.
 
+mod holds;
+
 use std::cell::LazyCell;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use zke_consensus::runtime::clock::Instant;
-use zke_consensus::{AsyncRuntime, MemberHandle, NotServing, Serving, TokioRuntime};
+use zke_consensus::{AsyncRuntime, MemberHandle, TokioRuntime};
 use zke_net::turn::end_turn;
 use zke_wire::FrameDecoder;
 
@@ -33,9 +34,6 @@ use crate::telemetry::limit_log::Limit;
 use crate::telemetry::refusal_log::RefusalLog;
 use crate::telemetry::stats::Stats;
 use crate::verdict::{Cause, CloseReason};
-
-/// The shortest time without a quorum after which a member serves reads without one. An election takes much less.
-const READ_ONLY_DELAY_MIN: Duration = Duration::from_secs(2);
 
 /// The time between two checks for pending verdicts and for a shortage of memory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -228,61 +226,19 @@ impl<R: AsyncRuntime> Clients<R> {
         connection.end(CloseStage::Cut);
     }
 
-    async fn follow_serving(&self) {
-        let serving = self.member.serving();
-        let mut lost: Option<R::Instant> = None;
-        loop {
-            let now = serving.get();
-            let mut changed = pin!(serving.until(|new| (new != now).then_some(())));
-            match now {
-                Serving::No(NotServing::NoLease | NotServing::Lagging) => {
-                    lost.get_or_insert_with(R::Instant::now);
-                }
-                Serving::No(_) => {}
-                Serving::Yes => {
-                    if let Some(lost) = lost.take() {
-                        let ms = u64::try_from(lost.elapsed().as_millis()).unwrap_or(u64::MAX);
-                        self.stats.unavailable_ms.record(ms);
-                    }
-                }
-            }
-            self.hub.serve(now == Serving::Yes && !self.stop.is_cancelled());
-            // A member that lags or catches up has a quorum, so its clients can use another member.
-            let may_read = self.options.read_only_mode
-                && !self.member.is_following()
-                && matches!(now, Serving::No(NotServing::NoLease | NotServing::NoLeader));
-            tokio::select! {
-                biased;
-                () = &mut changed => {}
-                () = R::sleep(self.read_only_delay()), if may_read => {
-                    if !self.stop.is_cancelled() {
-                        self.hub.serve_read_only();
-                    }
-                    changed.await;
-                }
-            }
-        }
-    }
-
     /// Whether one more client may connect now (`connection_throttle_tokens`).
     pub fn may_connect(&self) -> bool {
         self.throttle.as_ref().is_none_or(|bucket| bucket.lock().take(self.uptime()))
     }
 
-    /// Whether `connection` may read this member's state now. Without a serving lease it may not, because the leader
-    /// may already have expired the session. The connection is then closed too, but that can happen much later if the
-    /// process was suspended.
-    pub(crate) fn may_read(&self, connection: &Connection) -> bool {
+    /// Whether `connection` may be served now. Without a serving lease it may not, because the leader may already have
+    /// expired the session. The caller then waits for the lease, and [`holds`] limits that time.
+    pub(crate) fn may_serve(&self, connection: &Connection) -> bool {
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("read-without-lease") {
             return true;
         }
-        let may_read =
-            if connection.is_read_only() { !self.member.is_loading() } else { self.member.lease_holds() };
-        if !may_read {
-            connection.record_cause(Cause::NotServing);
-        }
-        may_read
+        if connection.is_read_only() { !self.member.is_loading() } else { self.member.lease_holds() }
     }
 
     /// Returns the credentials that this server accepts now.
@@ -293,11 +249,5 @@ impl<R: AsyncRuntime> Clients<R> {
     /// Returns the time since this process began to serve clients, by the clock of the runtime.
     pub fn uptime(&self) -> Duration {
         self.began.elapsed()
-    }
-
-    /// Returns the time that a member looks for a quorum before it serves reads without one, as in ZooKeeper.
-    fn read_only_delay(&self) -> Duration {
-        let tick_ms = u64::try_from(self.options.tick_ms).unwrap_or_default();
-        READ_ONLY_DELAY_MIN.max(Duration::from_millis(tick_ms))
     }
 }

@@ -52,6 +52,7 @@ use crate::relay::Relay;
 use crate::requests::Read;
 use crate::telemetry::activity::Activity;
 use crate::telemetry::stats::{Counter, Stats};
+use crate::verdict::Cause;
 use evidence::Trace;
 use signals::{Signal, Signals};
 use unsent::Unsent;
@@ -160,6 +161,8 @@ struct AttachedSession {
     epoch: u32,
     /// Whether the session existed before this connection.
     is_resumed: bool,
+    /// Whether the client has write access, but would also accept read-only mode.
+    could_be_read_only: bool,
     timeout_ms: i32,
 }
 
@@ -326,6 +329,7 @@ impl Connection {
     /// Cuts the connection because this member stops serving. A client whose reconfig may have caused that still gets
     /// its answer.
     pub fn on_serving_stopped(&self) {
+        self.record_cause(Cause::NotServing);
         let inner = self.inner.lock();
         let is_answered = inner.has_changed_ensemble && inner.fifo.is_empty();
         drop(inner);
@@ -334,6 +338,20 @@ impl Connection {
         }
         self.release();
         self.end(CloseStage::Flushing);
+    }
+
+    /// Counts the hold of this connection if it has ended in a disconnect.
+    pub(crate) fn on_hold_ended(&self) {
+        self.stats.hold_disconnects.add(self.is_ending().into());
+    }
+
+    pub(crate) fn could_be_read_only(&self) -> bool {
+        self.inner.lock().session.is_some_and(|session| session.could_be_read_only)
+    }
+
+    /// Whether nothing more is queued for the client.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.inner.lock().ending >= CloseStage::Flushing
     }
 
     /// Whether the connection takes further requests.

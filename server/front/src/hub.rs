@@ -2,8 +2,8 @@
 //!
 //! Guarantees for each connection: events of a zxid are queued before the reply to the write that caused them, and
 //! before any read here can see that state. Results arrive in the order of the session. A connection is cut at once
-//! when its session is closed, expires or moves to another connection. All connections are cut when this member stops
-//! serving or installs a snapshot.
+//! when its session is closed, expires or moves to another connection. All connections are cut when this member installs
+//! a snapshot, or stops serving for another reason than its lease.
 //!
 //! Never blocks the apply thread: it takes short locks and queues bytes.
 //!
@@ -200,15 +200,21 @@ impl Hub {
 
     /// Starts to admit connections, or stops that and cuts all existing ones.
     pub fn serve(&self, serving: bool) {
-        let was_read_only = {
-            let mut local = self.local.lock();
-            local.serving = serving;
-            std::mem::take(&mut local.read_only)
-        };
+        self.set_serving(serving);
         // Read-only clients are disconnected, so that they reconnect with write access.
-        if !serving || was_read_only {
-            self.cut_all();
-        }
+        self.cut_if(|connection| !serving || connection.is_read_only());
+    }
+
+    /// Stops admitting connections, and keeps those with a session of the ensemble.
+    pub(crate) fn hold(&self) {
+        self.set_serving(false);
+        self.cut_if(|connection| connection.is_read_only() || !connection.is_attached());
+    }
+
+    fn set_serving(&self, serving: bool) {
+        let mut local = self.local.lock();
+        (local.serving, local.read_only) = (serving, false);
+        drop(local);
         self.opened.notify_waiters();
     }
 
@@ -220,6 +226,8 @@ impl Hub {
             tracing::warn!("no quorum: serving only clients that allow read-only mode");
         }
         drop(local);
+        // Their clients can read again after a reconnect.
+        self.cut_if(Connection::could_be_read_only);
         self.opened.notify_waiters();
     }
 
@@ -276,10 +284,7 @@ impl Hub {
 
     /// Stops admitting connections. The existing ones answer the requests that they have read, then close.
     pub fn drain(&self) {
-        {
-            let mut local = self.local.lock();
-            (local.serving, local.read_only) = (false, false);
-        }
+        self.set_serving(false);
         for connection in self.connections() {
             connection.record_cause(Cause::Member(CloseReason::Shutdown));
             connection.stop_reading();
@@ -287,8 +292,11 @@ impl Hub {
     }
 
     pub fn cut_all(&self) {
-        for connection in self.connections() {
-            connection.record_cause(Cause::NotServing);
+        self.cut_if(|_| true);
+    }
+
+    fn cut_if(&self, is_affected: impl Fn(&Connection) -> bool) {
+        for connection in self.connections().iter().filter(|connection| is_affected(connection)) {
             connection.on_serving_stopped();
         }
     }

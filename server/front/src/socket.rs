@@ -157,16 +157,18 @@ async fn admit_and_attach<R: AsyncRuntime>(
 }
 
 /// Answers expensive reads one after the other. Between two reads, other tasks can use the state's lock and this
-/// thread. Returns when this member may no longer answer.
+/// thread.
 async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) {
     loop {
         connection.expensive_read_due().await;
-        let answered = {
-            let state = clients.member.state().read();
-            if !clients.may_read(connection) {
-                return;
+        let answered = loop {
+            {
+                let state = clients.member.state().read();
+                if clients.may_serve(connection) {
+                    break connection.answer_expensive(&state, &clients.hub.watches, clients.uptime());
+                }
             }
-            connection.answer_expensive(&state, &clients.hub.watches, clients.uptime())
+            Box::pin(clients.member.leased()).await;
         };
         connection.output_follows();
         match answered {

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 36] = [
+pub const MUTANTS: [&str; 37] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -59,7 +59,8 @@ pub const MUTANTS: [&str; 36] = [
     "own-epoch-while-following",
     "blank-not-archived",
     "uncommitted-archived",
-    "heartbeat-before-flush",
+    "hung-disk-unreported",
+    "held-too-long",
     "uncompared-history",
     "ids-alone-compared",
     "unconfirmed-conflict",

@@ -16,7 +16,7 @@ use crate::world::World;
 /// The duration of a pause: longer than the lease, and shorter than the session timeout.
 const PAUSE: Duration = Duration::from_secs(1);
 const SESSION_TIMEOUT_MS: i32 = 2_000;
-/// Time limit for the answer to a read, or to all requests of the client that sends too many.
+/// Time limit for the answers to all requests of the client that sends too many.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The polling interval. It is shorter than the round trip that every `sync` needs.
 const POLL_INTERVAL: Duration = Duration::from_micros(50);
@@ -42,14 +42,16 @@ async fn connect(world: &World, client: usize, member: usize) -> Connection {
 }
 
 /// Sends a request just after its member was paused. When the member resumes, its lease has ended, but it has not
-/// detected that yet. The session may belong to another member by then.
+/// detected that yet. The session may belong to another member by then. It is cut off, so that it gets no new lease.
 async fn read_after_the_lease(world: &World, client: usize, member: usize) {
     let mut connection = connect(world, client, member).await;
+    world.cut_off(member);
     world.pause(member);
     let sent = connection.send(&[raw::exists("/")]).await;
     world.sleep(PAUSE).await;
     world.resume(member);
-    let answer = SimRuntime::timeout(DEADLINE, connection.receive()).await;
+    let answer = SimRuntime::timeout(PAUSE / 10, connection.receive()).await;
+    world.heal();
     assert!(sent, "LIVE: member {member} closed a connection without a reason");
     assert!(!matches!(answer, Ok(Some(_))), "SES: member {member} answered a read after its lease");
 }

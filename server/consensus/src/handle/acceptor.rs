@@ -16,6 +16,7 @@ use zke_tree::MemberId;
 use zke_tree::fault::is_on;
 
 use crate::core::Core;
+use crate::disk_health::EnsembleDisks;
 use crate::history::History;
 use crate::history::outline::Outline;
 use crate::leadership::Leadership;
@@ -23,7 +24,6 @@ use crate::link::serving::ServingState;
 use crate::member::SenderInfo;
 use crate::membership::probe::ProbeAnswer;
 use crate::membership::promises::Promises;
-use crate::runtime::flushes::Flushes;
 use crate::snapshots::continuity::LacksCommands;
 use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Snapshots, transfer};
@@ -52,7 +52,6 @@ pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) space: Arc<Space>,
     pub(crate) log_room: Arc<LogRoom>,
-    pub(crate) flushes: Arc<Flushes>,
     /// See [`MemberHandle::set_note`](crate::MemberHandle::set_note).
     pub(crate) note: parking_lot::Mutex<String>,
 }
@@ -102,8 +101,10 @@ impl<R: AsyncRuntime> Acceptor<R> {
         }
     }
 
-    /// Answers each request after the entries that the log had at its arrival are durable. Raft would answer a heartbeat
-    /// earlier, and a leader could then hand over to a member whose disk hangs.
+    /// Answers the requests of a leader. Raft acknowledges only durable entries, but it answers a heartbeat during a flush.
+    ///
+    /// A leader must not hand over to a member whose disk hangs. So an answer either reports the state of the disk, or waits
+    /// until the entries that the log had at the arrival of its request are durable.
     async fn serve_append(self: Arc<Self>, from: MemberId, stream: FrameStream) -> io::Result<()> {
         let FrameStream { outgoing, incoming } = stream;
         // Raft limits the number of unanswered requests.
@@ -111,26 +112,39 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let requests = stream::unfold(
             (self.clone(), FrameStream { outgoing: outgoing.clone(), incoming }, 0),
             move |(inner, mut stream, mut queued_bytes)| async move {
-                let frame = stream.incoming.recv().await?;
+                let mut frame = stream.incoming.recv().await?;
+                let disks = EnsembleDisks::take_from(&mut frame);
                 if queued_bytes > QUEUED_BYTES_MAX {
                     // Raft answers after it has given all earlier entries to the log.
                     inner.core.query(|_| ()).await?;
                     queued_bytes = 0;
                 }
                 queued_bytes += frame.len();
-                Some((inner.admit_append(from, frame, &stream).await?, (inner, stream, queued_bytes)))
+                let request = inner.admit_append(from, frame, &stream).await?;
+                Some(((request, disks), (inner, stream, queued_bytes)))
             },
         );
-        let (flushes, arrivals) = (self.flushes.clone(), earlier_appends.clone());
-        let requests = requests.inspect(move |_| arrivals.lock().push_back(flushes.last_append()));
+        let (flushes, arrivals) = (self.core.flushes.clone(), earlier_appends.clone());
+        let requests = requests.map(move |(request, disks)| {
+            if let Some(disks) = disks {
+                flushes.set_ensemble(disks);
+            }
+            arrivals.lock().push_back(disks.is_none().then(|| flushes.last_append()));
+            request
+        });
         let mut results = std::pin::pin!(self.core.raft.stream_append(requests));
         while let Some(result) = results.next().await {
             let result = result.map_err(io::Error::other)?;
-            let earlier = earlier_appends.lock().pop_front().filter(|_| result.is_ok());
-            #[cfg(feature = "fault")]
-            let earlier = earlier.filter(|_| !is_on("heartbeat-before-flush"));
-            self.flushes.wait_durable(earlier.unwrap_or(0)).await;
-            if outgoing.send(codec::encode_append_result(&result)).await.is_err() {
+            let mut answer = codec::encode_append_result(&result);
+            let earlier = earlier_appends.lock().pop_front().flatten();
+            match earlier {
+                Some(earlier) if result.is_ok() => self.core.flushes.wait_durable(earlier).await,
+                Some(_) => {}
+                #[cfg(feature = "fault")]
+                None if is_on("hung-disk-unreported") => {}
+                None => answer = self.core.flushes.health().prepend_to(&answer),
+            }
+            if outgoing.send(answer).await.is_err() {
                 break;
             }
             if result.is_ok() {

@@ -35,7 +35,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
     /// Shows this member's history to a leader, and follows its verdict. Raft takes no part.
     pub(super) async fn serve_comparison(&self, mut stream: FrameStream) -> io::Result<()> {
         let outline = Some(self.history.outline());
-        let answer = Answer { vote: self.vote(), outline }.encode::<R>();
+        let answer = Answer { vote: self.vote(), outline, reports_disk: true }.encode::<R>();
         stream.outgoing.send(answer).await.map_err(|_| peer::closed())?;
         let Ok(Some(verdict)) = R::timeout(VERDICT_DEADLINE, stream.incoming.recv()).await else {
             return Ok(());

@@ -22,6 +22,7 @@ use crate::proposals::Proposals;
 use crate::raft::followers::Followers;
 use crate::raft::log_store::LogStore;
 use crate::raft::network::Network;
+use crate::raft::network::comparison::Confirm;
 use crate::raft::sole_member::SoleMember;
 use crate::raft::state_machine::StateMachine;
 use crate::replica::age_clock::AgeClock;
@@ -156,7 +157,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let mut log = without_conflict(log, replica.applied().0)?;
     let id = origin.member.0;
     raise_vote(&mut log, replica.applied().0, id)?;
-    let flushes = Arc::new(Flushes::new(setup.clock.clone()));
+    let flushes = Arc::new(Flushes::new(setup.clock.clone(), options.timeouts()));
     let snapshot_after_bytes_max = options.snapshot_log_bytes.unwrap_or(u64::MAX);
     let history_disk = disk.clone();
     let volumes = Volumes { disk, log_disk, segment_bytes, snapshot_after_bytes_max };
@@ -179,16 +180,19 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         snapshots.paced(options.cpu_limit_cores.map(|cores| SnapshotPace::new(cores, log_room.clone()))),
     );
     let repair = SnapshotRepair::new(snapshots.clone(), replica.clone());
-    let network = Network::new(
-        member.clone(),
-        history.clone(),
-        addresses.clone(),
-        followers.clone(),
-        log_room.clone(),
-        repair,
-        buffer_bytes,
-    );
-    let confirm = network.confirm();
+    let confirm = Arc::new(Confirm::new());
+    let network = Network {
+        member: member.clone(),
+        history: history.clone(),
+        confirm: confirm.clone(),
+        addresses: addresses.clone(),
+        unreachable_members: Arc::default(),
+        followers: followers.clone(),
+        log_room: log_room.clone(),
+        flushes: flushes.clone(),
+        repair: Arc::new(repair),
+        window_bytes: buffer_bytes,
+    };
     let state_machine =
         StateMachine::new(replica.clone(), snapshots.clone(), apply, sole_member.clone(), log_room);
     let reader = log.reader();
@@ -196,17 +200,17 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let raft = match drivers {
         Drivers::Threads => {
             let driver = LogThread::spawn(log).map_err(StartError::Worker)?;
-            let store = LogStore::new(driver, flushes, sole_member.clone());
+            let store = LogStore::new(driver, flushes.clone(), sole_member.clone());
             Raft::new(id, config, network, store, state_machine).await
         }
         Drivers::Inline(pace) => {
             let driver = LogInline::paced(log, pace);
-            let store = LogStore::new(driver, flushes, sole_member.clone());
+            let store = LogStore::new(driver, flushes.clone(), sole_member.clone());
             Raft::new(id, config, network, store, state_machine).await
         }
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
-    let core = Arc::new(Core::new(raft, member, replica, proposals, followers, setup.clock, options));
+    let core = Arc::new(Core::new(raft, member, replica, proposals, followers, flushes, options));
     // Raft owns the network, so a strong reference would keep the core alive forever.
     let weak = Arc::downgrade(&core);
     confirm.get_or_init(|| {

@@ -9,7 +9,7 @@
 //!
 //! No candidate has a committed vote. A member of 0.3.0 or earlier answers it as a pre-vote, without an outline.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use openraft::AsyncRuntime;
 use openraft::raft::VoteResponse;
 
@@ -22,6 +22,8 @@ use crate::types::{RaftVote, TypeConfig};
 pub(crate) struct Answer {
     pub vote: RaftVote,
     pub outline: Option<Outline>,
+    /// Whether the member exchanges reports about disks with heartbeats. One of 0.4.0 or earlier does not.
+    pub reports_disk: bool,
 }
 
 /// The message of a leader that lacks a part of the member's history.
@@ -37,15 +39,19 @@ impl Answer {
     pub(crate) fn encode<R: AsyncRuntime>(&self) -> Bytes {
         let refusal = VoteResponse::<TypeConfig<R>>::new(self.vote, None, false);
         let mut out = BytesMut::from(codec::encode_vote_response(&refusal));
-        self.outline.iter().for_each(|outline| outline.write(&mut out));
+        if let Some(outline) = &self.outline {
+            outline.write(&mut out);
+            out.put_u8(self.reports_disk.into());
+        }
         out.freeze()
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Decoded<Answer> {
         let mut from = Decoder::new(bytes, "the outline of a history");
         let (vote, _last, _is_granted) = (from.vote()?, from.optional_log_id()?, from.bool()?);
-        // Bytes after the outline are ignored, so that a later release can add some.
-        Ok(Answer { vote, outline: if from.is_at_end() { None } else { Some(Outline::read(&mut from)?) } })
+        let outline = if from.is_at_end() { None } else { Some(Outline::read(&mut from)?) };
+        // Further bytes are ignored, so that a later release can add some.
+        Ok(Answer { vote, outline, reports_disk: !from.is_at_end() && from.bool()? })
     }
 }
 

@@ -15,12 +15,7 @@ use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::clock::to_ms;
 
-/// The longest time for which proposals are held back before a hand-over, so that a voter can receive the leader's last
-/// entry, in milliseconds. Two round trips are added.
-const MATCH_WAIT_MS: u64 = 200;
 const MATCH_POLL: Duration = Duration::from_millis(1);
-/// Time limit for the flushes with which the new leader takes over, in milliseconds. The time on the network is added.
-const TRANSFER_WAIT_MS: u64 = 1_000;
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Hands over to `to`, or else to the best other voter, after that voter has all entries.
@@ -37,7 +32,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         // As a follower, this member must give the successor the time for its election.
         *self.core.leader_round_trip.lock() = round_trip;
         let (me, mut metrics) = (self.core.member.id().0, self.core.watch_server());
-        let moved = R::timeout(Duration::from_millis(TRANSFER_WAIT_MS + round_trip.transfer_ms()), async {
+        let limit_ms = self.core.flushes.timeouts().transfer_ms() + round_trip.transfer_ms();
+        let moved = R::timeout(Duration::from_millis(limit_ms), async {
             self.core.raft.trigger().transfer_leader(to).await.map_err(failed)?;
             // This fails if Raft has stopped, which also ends the leadership.
             let _ = metrics.wait_until(move |now| now.current_leader.is_some_and(|id| id != me)).await;
@@ -53,7 +49,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             let view = self.view().ok_or_else(|| self.core.not_leader())?;
             let ranked = succession::rank(reason, &view);
             let best = ranked.first().ok_or_else(|| precondition("no other voter could take over"))?;
-            if best.has_caught_up() || to_ms(begun.elapsed()) >= MATCH_WAIT_MS + 2 * best.round_trip_ms {
+            let limit_ms = self.core.flushes.timeouts().catch_up_ms() + 2 * best.round_trip_ms;
+            if best.has_caught_up() || to_ms(begun.elapsed()) >= limit_ms {
                 let to = succession::choose(reason, &ranked)
                     .ok_or_else(|| precondition("no voter has caught up with this leader"))?;
                 return Ok((to.id, RoundTrip::of_ms(to.round_trip_ms.max(view.quorum_round_trip_ms()))));
@@ -98,8 +95,10 @@ impl<R: AsyncRuntime> Leadership<R> {
         let (near, with_room) = (self.near(), self.members_with_room());
         let prompt = core.followers.lock().near(Duration::from_millis(CHECK_INTERVAL_MS), R::Instant::now());
         let tried = self.tried.lock().clone();
+        let disk_of = |id| core.followers.lock().disk(MemberId(id));
         let voter = |id: u64| Voter {
             id,
+            disk: disk_of(id),
             silent_ms: answered.get(&id).and_then(Option::as_ref).map_or(u64::MAX, |at| to_ms(at.elapsed())),
             is_near: near.contains(&id),
             is_prompt: prompt.contains(&id),
@@ -110,6 +109,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         };
         Some(View {
             leader,
+            disk: core.flushes.health(),
             voter_sets: membership.get_joint_config().clone(),
             others: membership.voter_ids().filter(|id| *id != leader).map(voter).collect(),
             has_recent_quorum: core.has_recent_quorum(),

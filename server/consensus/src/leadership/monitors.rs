@@ -11,12 +11,13 @@ use std::sync::Arc;
 use openraft::AsyncRuntime;
 
 use self::distance::DistanceWatch;
-use self::flush_watch::{FlushWatch, IsFull, Stalls};
-use self::stall::{CommitWatch, StallObservation, StallWatch, Stalled, UNDER_WAY_MS_MAX, count_ms};
+use self::flush_watch::{FlushObservation, FlushWatch, IsFull, Stalls};
+use self::stall::{CommitWatch, StallObservation, StallWatch, Stalled, count_ms};
 use super::Leadership;
 use super::succession::{self, Decision, Reason, Report, View};
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::detach;
+use crate::timeouts::UNDER_WAY_MS_MAX;
 
 /// The time after a hand-over attempt in which the same leader does not report a lack of space, in milliseconds. Writes
 /// are held back during each attempt.
@@ -76,16 +77,34 @@ impl Monitors {
         self.led_ms = if leads { count_ms(self.led_ms, elapsed_ms, u64::MAX) } else { 0 };
         self.space_pause_ms = if leads { self.space_pause_ms.saturating_sub(elapsed_ms) } else { 0 };
         let flush_ms = stalls.flushes.without_progress_ms();
+        let timeouts = core.flushes.timeouts();
+        if let Some(view) = view {
+            core.flushes.set_ensemble(view.disks(timeouts.unready_ms()));
+        }
+        let waits_for_disks = core.flushes.ensemble().delay_commits;
         let lacks_room = log_is_full || leadership.log_room.is_wanted();
-        let seen = StallObservation { writes: core.proposals.outstanding(), lacks_room, flush_ms };
+        let seen = StallObservation {
+            writes: core.proposals.outstanding(),
+            lacks_room,
+            flush_ms,
+            flush_ms_max: timeouts.unready_ms(),
+            waits_for_disks,
+        };
         let stalled = self.writes.check(elapsed_ms, &seen);
         // A write that has waited for the election shows no fault of the new leader.
         let is_inherited = stalled == Some(Stalled::Ensemble) && self.led_ms <= UNDER_WAY_MS_MAX;
-        let writes_stalled = stalls.note(stalled) && !is_inherited;
-        let log_stalled = self.commits.is_newly_stalled(elapsed_ms, core.first_uncommitted());
+        let writes_stalled = stalls.note(stalled) && !is_inherited && stalled != Some(Stalled::Disk);
+        let uncommitted = core.first_uncommitted().filter(|_| !waits_for_disks);
+        let log_stalled = self.commits.is_newly_stalled(elapsed_ms, uncommitted);
         leadership.note_distance();
+        let flush = FlushObservation {
+            flush_ms: if leads { flush_ms } else { 0 },
+            flush_ms_max: timeouts.hang_ms(),
+            log_is_full,
+            has_healthier_quorum: view.is_some_and(View::has_healthier_quorum),
+        };
         Report {
-            hang: self.flushes.check(elapsed_ms, flush_ms, leads, !log_is_full),
+            hang: self.flushes.check(elapsed_ms, flush),
             log_is_full,
             newly_stalled: writes_stalled || log_stalled,
             distant: self.distance.check(elapsed_ms, view),

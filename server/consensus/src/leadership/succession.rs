@@ -6,11 +6,14 @@
 //!   tried yet.
 //! - A leader that does not work tries the near voters in turn, also those without room. So the leadership reaches one
 //!   that works, if there is any.
+//!
+//! A voter whose disk hangs never becomes the successor. A leader gives up for its own disk only if a quorum has better ones.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::core::QUORUM_SILENCE_MS_MAX;
+use crate::disk_health::{DiskHealth, EnsembleDisks};
 use crate::raft::sync_tracker::SILENCE;
 
 /// A voter counts as running for this time after it was sent a message that it has answered, in milliseconds: two of the
@@ -31,7 +34,7 @@ pub(super) struct Report {
     pub(super) low_on_space: bool,
 }
 
-/// The news about a flush that hangs.
+/// The news about a flush that has hung for too long, although another leader could work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Hang {
     #[default]
@@ -46,6 +49,7 @@ pub(super) enum Hang {
 #[derive(Clone, Debug)]
 pub(super) struct View {
     pub(super) leader: u64,
+    pub(super) disk: DiskHealth,
     /// Two sets during a change of the voters, and otherwise one.
     pub(super) voter_sets: Vec<BTreeSet<u64>>,
     pub(super) others: Vec<Voter>,
@@ -59,6 +63,7 @@ pub(super) struct View {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Voter {
     pub(super) id: u64,
+    pub(super) disk: DiskHealth,
     /// The age of the newest message that it has answered in this term, or `u64::MAX`.
     pub(super) silent_ms: u64,
     /// Whether it has answered quickly within the last second.
@@ -93,7 +98,7 @@ pub(super) enum Reason {
 
 /// Decides what a leader does about a report. The most serious fault that a hand-over can cure is the reason.
 pub(super) fn decide(report: Report, view: &View) -> Decision {
-    if report.hang == Hang::Lasting && !view.others.is_empty() {
+    if report.hang == Hang::Lasting {
         return Decision::Exit;
     }
     let hangs = report.hang == Hang::Begun;
@@ -111,17 +116,28 @@ pub(super) fn decide(report: Report, view: &View) -> Decision {
 pub(super) fn rank(reason: Reason, view: &View) -> Vec<Voter> {
     let is_possible = |voter: &Voter| match reason {
         Reason::Requested(to) => to.is_none_or(|to| to == voter.id),
-        Reason::LowOnSpace => voter.has_room && voter.is_near && voter.untried_ms == TRIED_MS,
+        Reason::LowOnSpace => {
+            voter.has_room
+                && voter.is_near
+                && voter.untried_ms == TRIED_MS
+                && !view.disk.is_healthier_than(voter.disk)
+        }
+        Reason::HungDisk if !voter.disk.is_healthier_than(view.disk) => false,
         // If the quorum is distant, a voter near this leader is just as far from it.
         Reason::Distant | Reason::Stalled | Reason::HungDisk => {
             voter.is_distant() || !view.has_distant_quorum()
         }
     };
-    let mut voters: Vec<Voter> = view.others.iter().copied().filter(is_possible).collect();
+    let mut voters: Vec<Voter> =
+        view.others.iter().copied().filter(|voter| !voter.disk.hangs() && is_possible(voter)).collect();
     voters.sort_by_key(|voter| {
         let contact = (voter.answers(), voter.is_prompt, voter.is_near);
         let turn = if reason.is_urgent() { voter.untried_ms } else { 0 };
-        (Reverse((contact, turn, voter.has_room)), voter.missing_entries, voter.round_trip_ms)
+        (
+            Reverse((contact, turn, voter.has_room, !voter.disk.is_slow())),
+            voter.missing_entries,
+            voter.round_trip_ms,
+        )
     });
     voters
 }
@@ -150,6 +166,11 @@ impl Voter {
         u128::from(self.silent_ms) < SILENCE.as_millis()
     }
 
+    /// Whether it could vote now.
+    fn works(&self) -> bool {
+        self.silent_ms < QUORUM_SILENCE_MS_MAX && !self.disk.hangs()
+    }
+
     fn is_distant(&self) -> bool {
         self.silent_ms < RUNNING_MS && !self.is_near
     }
@@ -159,6 +180,25 @@ impl View {
     /// Whether the distant voters are a quorum. They may be near each other.
     pub(super) fn has_distant_quorum(&self) -> bool {
         self.is_quorum(None, Voter::is_distant)
+    }
+
+    /// Whether the others could continue without the leader, on better disks.
+    pub(super) fn has_healthier_quorum(&self) -> bool {
+        self.is_quorum(None, |voter| voter.works() && voter.disk.is_healthier_than(self.disk))
+    }
+
+    /// Sums up the disks of the voters. A flush or a silence of more than `limit_ms` is a failure, and no stall.
+    pub(super) fn disks(&self, limit_ms: u64) -> EnsembleDisks {
+        let running = self.others.iter().filter(|voter| voter.silent_ms <= limit_ms);
+        let mut disks = running.map(|voter| voter.disk).chain([self.disk]);
+        let has_fast_quorum = self.is_quorum((!self.disk.is_slow()).then_some(self.leader), |voter| {
+            voter.works() && !voter.disk.is_slow()
+        });
+        EnsembleDisks {
+            flush_ms: disks.clone().map(|disk| disk.flush_ms).max().unwrap_or(0),
+            delay_commits: !has_fast_quorum
+                && disks.any(|disk| disk.is_slow() && disk.pending_ms <= limit_ms),
+        }
     }
 
     /// Returns the round trip within which a majority answers the leader.
@@ -175,10 +215,10 @@ impl View {
     fn can_be_succeeded(&self) -> bool {
         // The followers may have no room for these entries, and a successor needs them to commit its first one.
         let lacks_room = self.has_uncommitted && self.is_short_of_space;
-        let is_heard = |voter: &Voter| voter.silent_ms < QUORUM_SILENCE_MS_MAX;
+        let own_vote = (!self.disk.hangs()).then_some(self.leader);
         // This member votes only for a member with the whole log.
-        let has_votes = self.is_quorum(None, is_heard)
-            || self.is_quorum(Some(self.leader), |voter| is_heard(voter) && voter.missing_entries == 0);
+        let has_votes = self.is_quorum(None, Voter::works)
+            || self.is_quorum(own_vote, |voter| voter.works() && voter.missing_entries == 0);
         self.has_recent_quorum && !lacks_room && has_votes
     }
 

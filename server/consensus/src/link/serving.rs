@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use zke_tree::{EnsembleId, LogIndex};
 
 use crate::core::Core;
 use crate::history::History;
-use crate::leadership::monitors::flush_watch::HANG_MS_MAX;
 use crate::lease::ServingLease;
 use crate::link::barriers::Barriers;
 use crate::membership::configuration::awaits_vote;
 use crate::replica::agreement::Divergence;
 use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
-use crate::runtime::flushes::Flushes;
 use crate::runtime::latest::Latest;
 
 /// The time between two checks of a member that waits to serve clients, in milliseconds.
@@ -94,8 +93,11 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     core: Arc<Core<R>>,
     history: Arc<History>,
     barriers: Arc<Barriers>,
-    flushes: Arc<Flushes>,
     lease: ServingLease,
+    /// Notified by each check at which this member may serve. A lease can end and be renewed between two checks.
+    renewed: Notify,
+    /// See [`crate::MemberHandle::refused`].
+    refused: Latest<bool>,
     divergence: Divergence,
     /// The ensembles whose data must not be served.
     fenced: Mutex<Vec<EnsembleId>>,
@@ -111,18 +113,14 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> ServingState<R> {
-    pub(crate) fn new(
-        core: Arc<Core<R>>,
-        history: Arc<History>,
-        barriers: Arc<Barriers>,
-        flushes: Arc<Flushes>,
-    ) -> ServingState<R> {
+    pub(crate) fn new(core: Arc<Core<R>>, history: Arc<History>, barriers: Arc<Barriers>) -> ServingState<R> {
         ServingState {
             core,
             history,
             barriers,
-            flushes,
             lease: ServingLease::default(),
+            renewed: Notify::new(),
+            refused: Latest::default(),
             divergence: Divergence::default(),
             fenced: Mutex::default(),
             serving: Latest::new(Serving::No(NotServing::NoLeader)),
@@ -190,7 +188,8 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
         // A member whose disk hangs receives entries in bursts. It would admit clients and disconnect them again.
         let has_lagged = self.serving.get() == Serving::No(NotServing::Lagging);
-        let still_hangs = has_lagged && self.flushes.without_progress_ms() > HANG_MS_MAX;
+        let still_hangs =
+            has_lagged && self.core.flushes.without_progress_ms() > self.core.options.timeouts().hang_ms();
         if !still_hangs && self.lease_holds() {
             return self.core.replica.summary().is_following().then_some(NotServing::Following);
         }
@@ -220,6 +219,25 @@ impl<R: AsyncRuntime> ServingState<R> {
         self.lease.holds(self.core.clock.boot_ms()) || self.core.is_its_own_quorum()
     }
 
+    /// Completes when the serving lease is valid.
+    pub(crate) async fn leased(&self) {
+        loop {
+            let renewed = self.renewed.notified();
+            if self.lease_holds() {
+                return;
+            }
+            renewed.await;
+        }
+    }
+
+    pub(crate) fn without_lease_ms(&self) -> u64 {
+        self.core.clock.boot_ms().saturating_sub(self.lease.end_ms())
+    }
+
+    pub(crate) fn refused(&self) -> &Latest<bool> {
+        &self.refused
+    }
+
     /// Called when the leader has granted the request for a lease that was sent at `sent_ms`, after it had applied
     /// `index`.
     pub(crate) fn extend_lease(&self, sent_ms: u64, index: u64) {
@@ -245,6 +263,9 @@ impl<R: AsyncRuntime> ServingState<R> {
     pub(crate) fn review(&self) {
         let _turn = self.reviewing.lock();
         let now = self.serving_now();
+        if now == Serving::Yes {
+            self.renewed.notify_waiters();
+        }
         if !self.serving.set(now) {
             return;
         }

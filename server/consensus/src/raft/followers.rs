@@ -1,4 +1,4 @@
-//! The leader's record of each other member: its last acknowledged entry, when it last confirmed this leader, and
+//! The leader's record of each other member: its last acknowledged entry, when it last confirmed this leader, its disk, and
 //! whether one of its clients is waiting. Pure: the caller passes the time.
 //!
 //! A wrong decision to pause a member (see `raft/message_batching.rs`) only delays a request by one pause.
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use zke_tree::{MemberId, Origin};
 
+use crate::disk_health::DiskHealth;
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::clock::to_ms;
 
@@ -34,6 +35,11 @@ struct Follower<I> {
     /// When the member last answered within `near_round_trip`.
     near: Option<I>,
     round_trip: RoundTrip,
+    reports_disk: bool,
+    /// The last report about the disk.
+    disk: DiskHealth,
+    /// When the member last reported a flush that is worth waiting for.
+    flushing: Option<I>,
     client_waits_until: Option<I>,
     paused_until: Option<I>,
 }
@@ -71,6 +77,37 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
         if is_near {
             follower.near = Some(now);
         }
+    }
+
+    pub(crate) fn set_reports_disk(&mut self, member: MemberId, reports_disk: bool) {
+        let follower = self.get(member);
+        follower.reports_disk = reports_disk;
+        if !reports_disk {
+            follower.disk = DiskHealth::default();
+        }
+    }
+
+    pub(crate) fn reports_disk(&self, member: MemberId) -> bool {
+        self.members.get(&member).is_some_and(|follower| follower.reports_disk)
+    }
+
+    /// Records the report of a member. A flush of more than `hang_ms` is not expected to end.
+    pub(crate) fn on_disk(&mut self, member: MemberId, disk: DiskHealth, hang_ms: u64, now: I) {
+        let follower = self.get(member);
+        follower.disk = disk;
+        if (1..=hang_ms).contains(&disk.pending_ms) {
+            follower.flushing = Some(now);
+        }
+    }
+
+    /// Returns the state of a member's disk. A member that sends no reports is silent while its disk hangs.
+    pub(crate) fn disk(&self, member: MemberId) -> DiskHealth {
+        self.members.get(&member).map(|follower| follower.disk).unwrap_or_default()
+    }
+
+    /// Returns when a member last reported a flush that is expected to end.
+    pub(crate) fn flushing(&self, member: MemberId) -> Option<I> {
+        self.members.get(&member)?.flushing
     }
 
     pub(crate) fn round_trip_ms(&self, member: MemberId) -> u64 {
@@ -146,6 +183,9 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
             confirmed: None,
             near: None,
             round_trip: RoundTrip::default(),
+            reports_disk: false,
+            disk: DiskHealth::default(),
+            flushing: None,
             client_waits_until: None,
             paused_until: None,
         };

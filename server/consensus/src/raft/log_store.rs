@@ -1,8 +1,8 @@
 //! The write-ahead log, as openraft uses it.
 //!
 //! An append returns when the log has accepted it, and reports when it is on disk. A vote is on disk before
-//! `save_vote` returns. Both use the same queue, so they never overtake each other. Every error is fatal for
-//! Raft.
+//! `save_vote` returns, except for the later note that its candidate has won. Both use the same queue, so they never
+//! overtake each other. Every error is fatal for Raft.
 
 use std::fmt::Debug;
 use std::io;
@@ -32,20 +32,38 @@ pub struct LogStore<L: LogDriver> {
     flushes: Arc<Flushes>,
     sole_member: Arc<SoleMember>,
     placeholders: Arc<Placeholders>,
+    /// The last vote for whose flush this process has waited.
+    durable_vote: Option<Vote>,
 }
 
 impl<L: LogDriver> LogStore<L> {
     pub(crate) fn new(driver: L, flushes: Arc<Flushes>, sole_member: Arc<SoleMember>) -> LogStore<L> {
-        LogStore { driver: Arc::new(driver), flushes, sole_member, placeholders: Arc::default() }
+        LogStore {
+            driver: Arc::new(driver),
+            flushes,
+            sole_member,
+            placeholders: Arc::default(),
+            durable_vote: None,
+        }
     }
 
     /// Counts an operation as pending until `report` is called.
     fn counted(&self, report: impl FnOnce(Result<(), StorageError>) + Send + 'static) -> Done {
-        self.flushes.begin();
+        let begun_ms = self.flushes.begin();
         let flushes = self.flushes.clone();
         Box::new(move |result| {
-            flushes.end();
+            flushes.end(begun_ms);
             report(result);
+        })
+    }
+
+    /// Returns the callback of an operation for which Raft does not wait.
+    fn unawaited(&self, operation: &'static str) -> Done {
+        // Raft gets the error of the next operation, which does not name the cause.
+        self.counted(move |result| {
+            if let Err(error) = result {
+                tracing::error!(error = chain(&error), "cannot {operation}");
+            }
         })
     }
 
@@ -83,7 +101,15 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
         }
         let leader = vote.leader_id;
         let vote = Vote { term: leader.term, member: Some(leader.voted_for), committed: vote.committed };
-        self.durable(|log, done| log.save_vote(vote, done)).await
+        // Raft sends and answers no heartbeat while it waits here. The vote for this candidate is already durable, and the
+        // result of the election is durable before any entry of the term.
+        if vote.committed && self.durable_vote == Some(Vote { committed: false, ..vote }) {
+            self.driver.save_vote(vote, self.unawaited("save the result of an election"));
+            return Ok(());
+        }
+        self.durable(|log, done| log.save_vote(vote, done)).await?;
+        self.durable_vote = Some(vote);
+        Ok(())
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig<R>>) -> io::Result<()>
@@ -118,13 +144,7 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
     /// Purges the log without waiting until the purge is durable. A crash before that does no harm, and if the log
     /// waits for space, Raft must continue with the snapshot that frees it.
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
-        // Raft gets the error of the next operation, which does not name the cause.
-        let done = self.counted(|result| {
-            if let Err(error) = result {
-                tracing::error!(error = chain(&error), "cannot purge the log");
-            }
-        });
-        self.driver.purge(from_raft(upto), done);
+        self.driver.purge(from_raft(upto), self.unawaited("purge the log"));
         Ok(())
     }
 }

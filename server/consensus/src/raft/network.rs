@@ -29,6 +29,7 @@ use crate::history::History;
 use crate::member::Member;
 use crate::raft::message_batching::SharedFollowers;
 use crate::runtime::detach;
+use crate::runtime::flushes::Flushes;
 use crate::snapshots::repair::SnapshotRepair;
 use crate::snapshots::transfer_frame::Header;
 use crate::snapshots::{SnapshotHandle, transfer};
@@ -47,49 +48,18 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_FIRST: [Duration; 3] =
     [Duration::from_millis(5), Duration::from_millis(20), Duration::from_millis(50)];
 
-/// Time limit for the answer to a vote request or a hand-over. A voter may have to wait for two flushes, and a flush may
-/// take a second.
-const CALL_DEADLINE: Duration = Duration::from_millis(2_500);
-
 /// Makes one [`PeerClient`] for each other member.
 pub struct Network<R: AsyncRuntime> {
-    member: Arc<Member>,
-    history: Arc<History>,
-    confirm: Arc<Confirm>,
-    addresses: Arc<Addresses<R>>,
-    unreachable_members: Arc<UnreachableMembers>,
-    followers: SharedFollowers<R>,
-    log_room: Arc<LogRoom>,
-    repair: Arc<SnapshotRepair<R>>,
-    window_bytes: usize,
-}
-
-impl<R: AsyncRuntime> Network<R> {
-    pub(crate) fn new(
-        member: Arc<Member>,
-        history: Arc<History>,
-        addresses: Arc<Addresses<R>>,
-        followers: SharedFollowers<R>,
-        log_room: Arc<LogRoom>,
-        repair: SnapshotRepair<R>,
-        window_bytes: usize,
-    ) -> Network<R> {
-        Network {
-            member,
-            history,
-            confirm: Arc::default(),
-            addresses,
-            unreachable_members: Arc::default(),
-            followers,
-            log_room,
-            repair: Arc::new(repair),
-            window_bytes,
-        }
-    }
-
-    pub(crate) fn confirm(&self) -> Arc<Confirm> {
-        self.confirm.clone()
-    }
+    pub(crate) member: Arc<Member>,
+    pub(crate) history: Arc<History>,
+    pub(crate) confirm: Arc<Confirm>,
+    pub(crate) addresses: Arc<Addresses<R>>,
+    pub(crate) unreachable_members: Arc<UnreachableMembers>,
+    pub(crate) followers: SharedFollowers<R>,
+    pub(crate) log_room: Arc<LogRoom>,
+    pub(crate) flushes: Arc<Flushes>,
+    pub(crate) repair: Arc<SnapshotRepair<R>>,
+    pub(crate) window_bytes: usize,
 }
 
 impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
@@ -106,6 +76,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             unreachable_members: self.unreachable_members.clone(),
             followers: self.followers.clone(),
             log_room: self.log_room.clone(),
+            flushes: self.flushes.clone(),
             repair: self.repair.clone(),
             window_bytes: self.window_bytes,
             target: MemberId(target),
@@ -138,6 +109,7 @@ pub struct PeerClient<R: AsyncRuntime> {
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
     log_room: Arc<LogRoom>,
+    flushes: Arc<Flushes>,
     repair: Arc<SnapshotRepair<R>>,
     /// The size of the unanswered append requests at which the next one waits. They are in the memory of either member.
     window_bytes: usize,
@@ -156,7 +128,7 @@ pub struct PeerClient<R: AsyncRuntime> {
 /// Members that could not be reached at the last attempt. There are many attempts per second, and openraft would log
 /// each.
 #[derive(Default)]
-struct UnreachableMembers(Mutex<BTreeSet<MemberId>>);
+pub(crate) struct UnreachableMembers(Mutex<BTreeSet<MemberId>>);
 
 impl UnreachableMembers {
     /// Logs that a member cannot be reached, with the first error, and that it can be reached again.
@@ -197,7 +169,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
     /// Sends one request and returns its answer.
     async fn call(&self, kind: StreamKind, request: Bytes) -> Rpc<R, Bytes> {
         let call = async { self.open(kind).await?.call(request).await };
-        let answer = R::timeout(CALL_DEADLINE, call).await;
+        let answer = R::timeout(Duration::from_millis(self.flushes.timeouts().call_ms()), call).await;
         answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(unreachable::<R>)
     }
 }

@@ -319,7 +319,7 @@ mod tests {
         let (replica, log_room) = (blank_replica(), Arc::new(LogRoom::new(log.reader(), log.reserve())));
         let mut machine =
             StateMachine::new(replica.clone(), snapshots, Worker::Inline, Arc::default(), log_room);
-        let flushes = Arc::new(Flushes::new(Arc::new(SystemClock)));
+        let flushes = Arc::new(Flushes::new(Arc::new(SystemClock), Default::default()));
         let mut store = LogStore::new(LogInline::new(log), flushes, Arc::default());
 
         let mut view = RaftLogStorage::<Config>::get_log_reader(&mut store).await;

@@ -1,14 +1,21 @@
-//! The progress of the log's operations on the disk, which any thread can read without a lock.
+//! The progress of the log's operations on the disk, and the timeouts that follow from it. No call waits for the disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+
+use crate::disk_health::{DiskHealth, EnsembleDisks};
 use crate::runtime::clock::Clock;
 use crate::runtime::latest::Latest;
+use crate::timeouts::Timeouts;
+
+/// The time for which the report of a leader is used, in milliseconds: as long as a failover with the slowest disks.
+const REPORT_KEPT_MS: u64 = 20_000;
 
 /// Measures how long the log has gone without finishing an operation. Shared with the log's thread.
 pub(crate) struct Flushes {
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     begun: AtomicU64,
     under_way: AtomicU64,
     /// When an operation last ended, or began while no other was in progress, by the clock's `boot_ms`.
@@ -16,10 +23,15 @@ pub(crate) struct Flushes {
     /// The number of appends that the log has received, and the number of those that are durable.
     appends: AtomicU64,
     durable_appends: Latest<u64>,
+    /// The durations of the last flushes. Their median ignores a single stall.
+    recent_ms: Mutex<[u64; 3]>,
+    /// The last report of a leader, and its time.
+    ensemble: Mutex<(EnsembleDisks, u64)>,
+    timeouts: Timeouts,
 }
 
 impl Flushes {
-    pub(crate) fn new(clock: Arc<dyn Clock>) -> Flushes {
+    pub(crate) fn new(clock: Arc<dyn Clock>, timeouts: Timeouts) -> Flushes {
         Flushes {
             clock,
             begun: AtomicU64::new(0),
@@ -27,22 +39,55 @@ impl Flushes {
             progress_ms: AtomicU64::new(0),
             appends: AtomicU64::new(0),
             durable_appends: Latest::new(0),
+            recent_ms: Mutex::default(),
+            ensemble: Mutex::default(),
+            timeouts,
         }
     }
 
-    /// Called before the log gets an operation.
-    pub(crate) fn begin(&self) {
+    /// Called before the log gets an operation. Returns the argument for [`Flushes::end`].
+    pub(crate) fn begin(&self) -> u64 {
+        let now_ms = self.clock.boot_ms();
         self.begun.fetch_add(1, Ordering::Relaxed);
         if self.is_idle() {
-            self.progress_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
+            self.progress_ms.store(now_ms, Ordering::Relaxed);
         }
         self.under_way.fetch_add(1, Ordering::Release);
+        now_ms
     }
 
     /// Called when a log operation is durable or has failed.
-    pub(crate) fn end(&self) {
-        self.progress_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
+    pub(crate) fn end(&self, begun_ms: u64) {
+        let now_ms = self.clock.boot_ms();
+        let flush_ms = now_ms.saturating_sub(self.progress_ms.swap(now_ms, Ordering::Relaxed));
         self.under_way.fetch_sub(1, Ordering::Release);
+        // Only the first operation of a flush measures it. The others end directly afterwards, but have waited as long.
+        if 8 * flush_ms >= now_ms.saturating_sub(begun_ms) {
+            let mut recent_ms = self.recent_ms.lock();
+            recent_ms.rotate_right(1);
+            recent_ms[0] = flush_ms;
+        }
+    }
+
+    pub(crate) fn health(&self) -> DiskHealth {
+        let mut recent_ms = *self.recent_ms.lock();
+        recent_ms.sort_unstable();
+        DiskHealth { pending_ms: self.without_progress_ms(), flush_ms: recent_ms[1] }
+    }
+
+    /// Records the report of the leader, which may be this member.
+    pub(crate) fn set_ensemble(&self, disks: EnsembleDisks) {
+        *self.ensemble.lock() = (disks, self.clock.boot_ms());
+    }
+
+    pub(crate) fn ensemble(&self) -> EnsembleDisks {
+        let (disks, at_ms) = *self.ensemble.lock();
+        if self.clock.boot_ms() < at_ms + REPORT_KEPT_MS { disks } else { EnsembleDisks::default() }
+    }
+
+    /// Returns the timeouts for the present speed of the disks.
+    pub(crate) fn timeouts(&self) -> Timeouts {
+        self.timeouts.with_flush_ms(self.health().flush_ms.max(self.ensemble().flush_ms))
     }
 
     /// Counts an append, and returns its number.

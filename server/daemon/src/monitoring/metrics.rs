@@ -149,6 +149,8 @@ impl Families {
             ("zkd_quota_refused", "Writes that a hard quota refused", &stats.quota_refused),
             ("zkd_quota_exceeded", "Writes above a quota that is not enforced", &stats.quota_exceeded),
             ("zkd_unread_closed", "Connections closed because clients did not read", &stats.unread_closed),
+            ("zkd_connection_holds", "Connections that were kept without a serving lease", &stats.holds),
+            ("zkd_connection_hold_disconnects", "Holds that ended in a disconnect", &stats.hold_disconnects),
             ("zkd_audit_lost", "Lines of the audit log that were not written", &stats.audit_lost),
         ];
         for (name, help, counter) in counters {

@@ -42,8 +42,13 @@ impl Connection {
             Ok(Reply::Session { session, password, timeout_ms, attach_epoch }) => {
                 inner.identities_in_log = state.keeps_identities().then_some(0);
                 let is_resumed = request.session_id != SessionId::NONE;
-                inner.session =
-                    Some(AttachedSession { id: session, epoch: attach_epoch, is_resumed, timeout_ms });
+                inner.session = Some(AttachedSession {
+                    id: session,
+                    epoch: attach_epoch,
+                    is_resumed,
+                    could_be_read_only: request.read_only == Some(true),
+                    timeout_ms,
+                });
                 inner.activity.answered("SESS", 0, zxid, self.stats.uptime(), Duration::ZERO);
                 let read_only = request.read_only.map(|_| false);
                 let response = ConnectResponse { timeout_ms, session_id: session, password, read_only };

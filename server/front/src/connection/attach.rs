@@ -40,7 +40,13 @@ impl Connection {
     ) {
         let mut inner = self.inner.lock();
         let is_resumed = request.session_id != SessionId::NONE;
-        inner.session = Some(AttachedSession { id: session, epoch: 0, is_resumed, timeout_ms });
+        inner.session = Some(AttachedSession {
+            id: session,
+            epoch: 0,
+            is_resumed,
+            could_be_read_only: false,
+            timeout_ms,
+        });
         let read_only = request.read_only.map(|_| true);
         let response = ConnectResponse { timeout_ms, session_id: session, password, read_only };
         self.push(&mut inner, 1, |_, out| response.encode(out));

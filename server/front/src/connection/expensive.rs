@@ -208,7 +208,13 @@ mod tests {
     fn active_sessions_are_collected_while_a_read_holds_their_connection() {
         let (hub, connection) =
             (Hub::new(Arc::default(), Arc::default()), Arc::new(connection_with_others(0)));
-        let session = AttachedSession { id: SessionId(7), epoch: 0, is_resumed: false, timeout_ms: 4_000 };
+        let session = AttachedSession {
+            id: SessionId(7),
+            epoch: 0,
+            is_resumed: false,
+            could_be_read_only: false,
+            timeout_ms: 4_000,
+        };
         connection.inner.lock().session = Some(session);
         hub.touch(&connection);
         let _reading = connection.inner.lock();

@@ -10,9 +10,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use zke_consensus::{AsyncRuntime, MemberHandle};
 
-use crate::connection::{CloseStage, Connection};
+use crate::connection::Connection;
 use crate::hub::Hub;
-use crate::verdict::Cause;
 
 #[derive(Debug, Default)]
 pub struct Barriers {
@@ -44,14 +43,8 @@ impl Barriers {
         loop {
             self.asked.notified().await;
             let waiting = mem::take(&mut *self.waiting.lock());
-            // An error means that this member no longer serves clients: all connections are being cut, including these.
-            let Ok(index) = member.read_barrier().await else {
-                for Sync { connection, .. } in &waiting {
-                    connection.record_cause(Cause::NotServing);
-                    connection.end(CloseStage::Cut);
-                }
-                continue;
-            };
+            // The syncs wait through a hold. If it ends in a disconnect, their answers are dropped.
+            let Some(index) = member.next_barrier().await else { continue };
             member.wait_applied(index).await;
             answer(&waiting, member, hub);
         }

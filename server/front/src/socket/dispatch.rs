@@ -33,6 +33,8 @@ pub(super) enum Stop {
 
 /// The condition that must be met before a request can be handled.
 pub(super) enum Wait {
+    /// The member must have a serving lease.
+    Lease,
     /// There must be room for the request or its answer.
     Room,
     /// Earlier reads must be answered, because the request is a write.
@@ -61,6 +63,10 @@ pub(super) async fn wait_and_handle<R: AsyncRuntime>(
         // A reservation is not kept during another wait, whose length may depend on the client.
         let mut reserved = None;
         let goes_on = match wait {
+            Wait::Lease => {
+                clients.member.leased().await;
+                true
+            }
             Wait::Room => {
                 if connection.is_throttled(clients.options.outstanding_max) {
                     clients.stats.throttle_waits.add(1);
@@ -120,6 +126,10 @@ pub(super) fn handle<R: AsyncRuntime>(
         return Ok(Some(Stop::HungUp));
     };
     let arrival = Arrival { xid, received, bytes };
+    // A read checks the lease under the lock of the state.
+    if !matches!(action, Action::Read(_)) && !clients.may_serve(connection) {
+        return Err(Wait::Lease);
+    }
     let required = &clients.options.required_schemes;
     let presents = matches!(action, Action::Auth { .. } | Action::Sasl { .. });
     if !required.is_empty() && !presents && !connection.check_authenticated(xid, required) {
@@ -141,8 +151,8 @@ pub(super) fn handle<R: AsyncRuntime>(
         }
         Action::Read(read) => {
             let state = clients.member.state().read();
-            if !clients.may_read(connection) {
-                return Ok(Some(Stop::HungUp));
+            if !clients.may_serve(connection) {
+                return Err(Wait::Lease);
             }
             connection.read(arrival, read, &state, &clients.hub.watches);
             return Ok(None);
@@ -278,7 +288,8 @@ fn authenticate<R: AsyncRuntime>(
 ) -> Option<Stop> {
     let error = if scheme == "key" && clients.auth_config().has_key_scheme {
         let state = clients.member.state().read();
-        if !clients.may_read(connection) {
+        if !clients.may_serve(connection) {
+            connection.record_cause(Cause::NotServing);
             return Some(Stop::HungUp);
         }
         connection.authenticate_by_key(xid, auth, &state).err()?

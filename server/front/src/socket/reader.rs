@@ -136,6 +136,7 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
         let Self { clients, connection, buffer_bytes, .. } = *self;
         let handled = wait_and_handle(wait, clients, connection, frame, buffer_bytes, received);
         let touch = || clients.hub.touch(connection);
+        touch();
         let stop =
             self.input.ahead.during(connection.hold_back(handled), &mut self.input.socket, touch).await;
         // Handling the buffered requests can take longer than the session timeout, and the pings may follow more

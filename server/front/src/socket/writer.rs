@@ -18,7 +18,13 @@ pub(super) async fn write<R: AsyncRuntime>(
     let mut out = BytesMut::new();
     loop {
         match connection.take_outbox(&mut out, || clients.uptime()) {
-            Outbox::Wait => connection.output().await,
+            Outbox::Wait => {
+                connection.output().await;
+                // Any byte would restart the client's timer. The last answers of a connection do no harm.
+                while !clients.may_serve(connection) && !connection.is_ending() {
+                    Box::pin(wait_during_hold(clients, connection)).await;
+                }
+            }
             Outbox::Yield => end_turn().await,
             Outbox::End => return true,
             Outbox::Write => {
@@ -43,5 +49,14 @@ pub(super) async fn write<R: AsyncRuntime>(
                 out.clear();
             }
         }
+    }
+}
+
+/// Waits until the lease is renewed, or the connection may have begun to end.
+async fn wait_during_hold<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) {
+    tokio::select! {
+        biased;
+        () = clients.member.leased() => {}
+        () = connection.output() => {}
     }
 }

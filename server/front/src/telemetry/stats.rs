@@ -34,6 +34,9 @@ pub struct Stats {
     pub answers_waiting: Gauge,
     /// Connections that were closed because their clients did not read while others needed the memory.
     pub unread_closed: Counter,
+    /// Connections that were kept without a serving lease, and those of them that ended before its renewal.
+    pub holds: Counter,
+    pub hold_disconnects: Counter,
     /// Connect requests, for new and for existing sessions.
     pub connection_requests: Counter,
     /// Connections that were refused because of a limit, or because this member did not serve.
@@ -103,6 +106,8 @@ impl Default for Stats {
             identities_bytes: Gauge::default(),
             answers_waiting: Gauge::default(),
             unread_closed: Counter::default(),
+            holds: Counter::default(),
+            hold_disconnects: Counter::default(),
             connection_requests: Counter::default(),
             connections_rejected: Counter::default(),
             connections_dropped: Counter::default(),

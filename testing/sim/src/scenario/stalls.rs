@@ -47,6 +47,7 @@ impl Day {
     async fn run(mut self) {
         let world = self.world.clone();
         let down = self.start_members().await;
+        world.spawn(note_changes(world.clone()));
         let has_writers = self.random.random_bool(0.8);
         let crowd = self.start_clients(has_writers);
         world.sleep(Duration::from_secs(1)).await;
@@ -169,5 +170,20 @@ impl Day {
         members.shuffle(&mut self.random);
         members.truncate(count);
         members
+    }
+}
+
+/// Records each change of a member's role or serving state, which explains a failed seed.
+async fn note_changes(world: World) {
+    let mut before = vec![None; world.machines()];
+    loop {
+        for member in world.running() {
+            let status = world.member(member).status();
+            let now = (status.term, status.role, status.serving);
+            if before[member].replace(now) != Some(now) {
+                world.note(format!("stalls: member {member} has {now:?}"));
+            }
+        }
+        world.sleep(Duration::from_millis(200)).await;
     }
 }

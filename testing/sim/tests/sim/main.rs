@@ -15,6 +15,7 @@ mod flushes;
 mod full;
 mod full_log;
 mod full_memory;
+mod holds;
 mod levels;
 mod liveness;
 mod log_room;

@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 36] = [
+const FINDS: [Find; 37] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -94,7 +94,16 @@ const FINDS: [Find; 36] = [
     find("own-epoch-while-following", "MODEL", 1).within(Scenario::Follow),
     find_by_script("blank-not-archived", "MODEL", "replays_to_random_zxids_equal_the_recorded_trees"),
     find_by_script("uncommitted-archived", "MODEL", "replays_to_random_zxids_equal_the_recorded_trees"),
-    find_by_script("heartbeat-before-flush", "LIVE", "a_member_whose_disk_hangs_answers_no_heartbeats"),
+    find_by_script(
+        "hung-disk-unreported",
+        "LIVE",
+        "stalls::leadership_never_goes_to_a_member_whose_disk_hangs",
+    ),
+    find_by_script(
+        "held-too-long",
+        "SES",
+        "stalls::the_clients_of_a_member_that_is_cut_off_can_move_in_time",
+    ),
     find("uncompared-history", "MODEL", 1).within(Scenario::OldDisks),
     find("ids-alone-compared", "MODEL", 1).within(Scenario::OldDisks),
     find_by_script("unconfirmed-conflict", "MODEL", "old_disks::only_a_quorum_decides_between_two_histories"),

@@ -12,11 +12,10 @@ use zke_sim::{World, world};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const SLOW_MS: Range<u64> = 100..5_000;
-/// How long a flush of the leader hangs. The shorter hang may end before the leader's process exits; the longer one
-/// does not.
-const HANGS_MS: [u64; 2] = [2_500, 30_000];
+/// How long a flush of the leader hangs. The shorter hang ends between its hand-over and the exit of its process.
+const HANGS_MS: [u64; 2] = [11_500, 30_000];
 /// The time after which a leader's process exits if its disk hangs.
-const GIVES_UP_MS: u64 = 3_000;
+const GIVES_UP_MS: u64 = 12_000;
 /// Time limit for a write while two disks are fast, however slow the third one is.
 const WRITE_MAX: Duration = Duration::from_millis(500);
 
@@ -50,7 +49,6 @@ fn a_slow_disk_of_a_follower_delays_no_write() {
     }
 }
 
-/// The followers answer no heartbeat before their flush ends, but they still receive the leader's messages.
 #[test]
 fn a_slow_flush_of_all_followers_replaces_no_leader() {
     for seed in 0..6 {
@@ -81,7 +79,7 @@ fn a_leader_whose_flush_hangs_hands_over() {
             let begun_us = world.chronicle().now_us();
             let since_us = || world.chronicle().now_us() - begun_us;
             let (mut moved_us, mut number) = (None, 0);
-            while since_us() < 5_000_000 {
+            while since_us() < 14_000_000 {
                 let took = write(&world, others[number % 2], &format!("/write-{number}")).await;
                 assert!(took < WRITE_MAX, "seed {seed}: write {number} took {took:?}");
                 for member in others {
@@ -91,10 +89,10 @@ fn a_leader_whose_flush_hangs_hands_over() {
                     moved_us = moved_us.or(Some(since_us()));
                 }
                 number += 1;
-                world.sleep(Duration::from_millis(10)).await;
+                world.sleep(Duration::from_millis(50)).await;
             }
             assert!(
-                moved_us.is_some_and(|moved_us| (1_000_000..1_500_000).contains(&moved_us)),
+                moved_us.is_some_and(|moved_us| (10_000_000..10_500_000).contains(&moved_us)),
                 "seed {seed}: another member leads after {moved_us:?} us"
             );
             world.set_flush_time_ms(hung, None);
@@ -103,13 +101,12 @@ fn a_leader_whose_flush_hangs_hands_over() {
                 world.end(hung, End::Kill).await;
                 world.boot(hung).await;
             }
-            world.wait_equal(DEADLINE).await;
+            world.wait_equal(2 * DEADLINE).await;
             assert!(world.is_well(hung), "seed {seed}: its disk was slow, and not broken");
         });
     }
 }
 
-/// Followers with slow disks answer the leader late. A `sync` waits for them, even while clients keep their disks busy.
 #[test]
 fn a_sync_is_answered_while_all_followers_have_slow_disks() {
     for seed in 0..6 {
@@ -151,5 +148,69 @@ fn a_power_loss_in_a_slow_flush_loses_no_acknowledged_write() {
             crowd.end(&world).await;
         });
         assert!(outcome.findings.is_empty(), "{outcome}");
+    }
+}
+
+/// Raft reads only a limited number of requests ahead of its disk.
+#[test]
+fn a_follower_whose_disk_hangs_keeps_serving_under_many_writes() {
+    world::run(0, |world| async move {
+        let leader = world.start_with_session(3).await;
+        let hung = (leader + 1) % 3;
+        world.hang_disk(hung, Duration::from_secs(8));
+        for number in 0..400 {
+            world.propose(leader, create(format!("/write-{number}")));
+            world.sleep(Duration::from_millis(20)).await;
+            assert!(world.serves(hung), "after {number} writes");
+        }
+    });
+}
+
+/// The leader's disk is the last one to recover.
+#[test]
+fn a_long_hang_of_a_majority_of_disks_ends_no_term_and_no_process() {
+    for hung_followers in [1, 2] {
+        world::run(0, move |world| async move {
+            let leader = world.start_with_session(3).await;
+            let status = || world.member(leader).status();
+            let term = status().term;
+            world.hang_disk(leader, Duration::from_millis(30_500));
+            (1..=hung_followers)
+                .for_each(|next| world.hang_disk((leader + next) % 3, Duration::from_secs(30)));
+            world.propose(leader, create("/late"));
+            world.sleep(Duration::from_secs(29)).await;
+            assert!(!world.exists(leader, "/late"), "a heartbeat has acknowledged an entry");
+            assert!(status().stalled.is_some() && world.serves(leader));
+            world.sleep(Duration::from_secs(5)).await;
+            assert!(world.exists(leader, "/late") && world.is_well(leader));
+            assert_eq!((status().term, status().stalled), (term, None));
+        });
+    }
+}
+
+#[test]
+fn a_hand_over_on_slow_disks_needs_one_election_and_eight_flushes() {
+    for (seed, flush_ms) in (0..).zip([250, 700, 2_000]) {
+        world::run(seed, move |world| async move {
+            let leader = world.start_with_session(3).await;
+            let (other, term) = ((leader + 1) % 3, world.member(leader).status().term);
+            (0..3).for_each(|member| world.set_flush_time_ms(member, Some(flush_ms..flush_ms + 1)));
+            for number in 0..3 {
+                write(&world, other, &format!("/write-{number}")).await;
+            }
+            world.propose(other, create("/last"));
+            world.sleep(Duration::from_millis(10)).await;
+            let stop = async {
+                world.member(leader).hand_over().await.expect("a successor takes over");
+                world.end(leader, End::Stop).await;
+                world.propose(other, create("/next"));
+            };
+            let deadline = Duration::from_millis(8 * flush_ms);
+            futures::join!(
+                stop,
+                world.wait_until("writes continue", deadline, || world.exists(other, "/next"))
+            );
+            assert_eq!(world.member(other).status().term.0, term.0 + 1, "{flush_ms} ms");
+        });
     }
 }

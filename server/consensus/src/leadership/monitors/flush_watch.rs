@@ -1,7 +1,8 @@
 //! Detects that the disk of a leader hangs.
 //!
 //! The other members commit without the leader's own disk, so nothing else would end the term. But this member could no
-//! longer save a vote, and its disk may never recover. The slow disk of a follower is not reported.
+//! longer save a vote, and its disk may never recover. A hand-over stops the member's reads until its vote is saved, so a
+//! short hang and a disk that is only slow are not reported.
 //!
 //! [`Flushes`] measures how long a flush hangs, even while the disk blocks the thread that Raft and this watch run on.
 //! [`FlushWatch`] is pure. It counts at most two intervals for each check, so that a process that was suspended for a
@@ -12,40 +13,53 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::leadership::monitors::stall::{Stalled, UNDER_WAY_MS_MAX, count_ms};
+use crate::leadership::monitors::stall::{Stalled, count_ms};
 use crate::leadership::succession::Hang;
 use crate::runtime::flushes::Flushes;
-
-/// The longest flush that a leader tolerates, in milliseconds. Ordinary disks stall for a few hundred milliseconds
-/// under load.
-pub(crate) const HANG_MS_MAX: u64 = 1_000;
-/// Time limit for another leader to appear, in milliseconds: as long as ten elections.
-const SUCCESSOR_WAIT_MS: u64 = 2_000;
+use crate::timeouts::{HANG_MS_MAX, SUCCESSOR_WAIT_MS, UNDER_WAY_MS_MAX};
 
 /// Whether the log waits for space on its volume.
 pub(crate) type IsFull = Box<dyn Fn() -> bool + Send + Sync>;
+
+/// The inputs of one check.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FlushObservation {
+    /// [`Flushes::without_progress_ms`], or 0 if this member does not lead.
+    pub(super) flush_ms: u64,
+    pub(super) flush_ms_max: u64,
+    pub(super) log_is_full: bool,
+    pub(super) has_healthier_quorum: bool,
+}
 
 /// Measures how long the disk hangs while this member leads.
 #[derive(Debug, Default)]
 pub(super) struct FlushWatch {
     hung_ms: u64,
+    /// The last part of that time, in which the others had better disks. Shared storage does not recover for all at once.
+    alone_ms: u64,
+    /// The value of `hung_ms` at which this hang was reported.
+    reported_ms: Option<u64>,
 }
 
 impl FlushWatch {
-    /// Does one check, `elapsed_ms` after the last one. `flush_ms` is [`Flushes::without_progress_ms`]. If
-    /// the log waits for room, the result is never [`Hang::Lasting`].
-    pub(super) fn check(&mut self, elapsed_ms: u64, flush_ms: u64, leads: bool, has_room: bool) -> Hang {
+    /// Does one check, `elapsed_ms` after the last one. If the log waits for room, the result is never [`Hang::Lasting`].
+    pub(super) fn check(&mut self, elapsed_ms: u64, seen: FlushObservation) -> Hang {
         let before_ms = self.hung_ms;
-        self.hung_ms = if leads { count_ms(before_ms, elapsed_ms, flush_ms) } else { 0 };
-        if !has_room {
-            self.hung_ms = self.hung_ms.min(HANG_MS_MAX + 1);
+        self.hung_ms = count_ms(before_ms, elapsed_ms, seen.flush_ms);
+        if seen.log_is_full {
+            *self = FlushWatch { hung_ms: self.hung_ms.min(HANG_MS_MAX + 1), ..FlushWatch::default() };
+            return if (before_ms..self.hung_ms).contains(&HANG_MS_MAX) { Hang::Begun } else { Hang::None };
         }
-        if self.hung_ms > HANG_MS_MAX + SUCCESSOR_WAIT_MS {
-            Hang::Lasting
-        } else if before_ms <= HANG_MS_MAX && self.hung_ms > HANG_MS_MAX {
-            Hang::Begun
-        } else {
-            Hang::None
+        self.alone_ms =
+            if seen.has_healthier_quorum { count_ms(self.alone_ms, elapsed_ms, self.hung_ms) } else { 0 };
+        self.reported_ms.take_if(|_| self.hung_ms < before_ms);
+        match self.reported_ms {
+            Some(reported_ms) if self.hung_ms > reported_ms + SUCCESSOR_WAIT_MS => Hang::Lasting,
+            None if self.hung_ms > seen.flush_ms_max && self.alone_ms > HANG_MS_MAX => {
+                self.reported_ms = Some(self.hung_ms);
+                Hang::Begun
+            }
+            _ => Hang::None,
         }
     }
 }
@@ -70,10 +84,10 @@ impl Stalls {
         self.hung.notified().await;
     }
 
-    /// Returns the reason if writes have not completed for more than three seconds. Also works while the disk blocks
+    /// Returns the reason if writes have not completed for too long. Also works while the disk blocks
     /// the thread that Raft and this watch run on, as the disk of a single server does.
     pub(crate) fn stalled(&self) -> Option<Stalled> {
-        let hangs = self.flushes.without_progress_ms() > UNDER_WAY_MS_MAX;
+        let hangs = self.flushes.without_progress_ms() > self.flushes.timeouts().unready_ms();
         self.reason.lock().or_else(|| hangs.then_some(Stalled::Disk))
     }
 
@@ -102,6 +116,17 @@ mod tests {
     use super::*;
     use crate::runtime::checks::CHECK_INTERVAL_MS;
     use crate::runtime::clock::Clock;
+    use crate::timeouts::Timeouts;
+
+    /// A hang of the leader's disk alone, with the smallest `syncLimit`.
+    fn hang(flush_ms: u64) -> FlushObservation {
+        FlushObservation {
+            flush_ms,
+            flush_ms_max: HANG_MS_MAX,
+            log_is_full: false,
+            has_healthier_quorum: true,
+        }
+    }
 
     /// Returns the reports of a series of checks as (milliseconds, report), without [`Hang::None`]. `checks` returns
     /// `flush_ms` and whether this member leads at that time.
@@ -110,15 +135,15 @@ mod tests {
         let times = (0..50).map(|check| check * CHECK_INTERVAL_MS);
         let reported = times.map(|now_ms| {
             let (flush_ms, leads) = checks(now_ms);
-            (now_ms, watch.check(CHECK_INTERVAL_MS, flush_ms, leads, true))
+            (now_ms, watch.check(CHECK_INTERVAL_MS, hang(if leads { flush_ms } else { 0 })))
         });
         reported.filter(|(_, hang)| *hang != Hang::None).collect()
     }
 
     #[test]
     fn a_leader_with_a_hung_disk_tries_one_leadership_transfer_and_then_shuts_down() {
-        let hung = reports(|now_ms| (now_ms, now_ms <= 3_200));
-        assert_eq!(hung, [(1_280, Hang::Begun), (3_200, Hang::Lasting)]);
+        let hung = reports(|now_ms| (now_ms, now_ms <= 3_520));
+        assert_eq!(hung, [(1_280, Hang::Begun), (3_520, Hang::Lasting)]);
     }
 
     #[test]
@@ -141,15 +166,19 @@ mod tests {
     #[test]
     fn a_pause_of_the_process_does_not_count_as_a_hung_disk() {
         let mut watch = FlushWatch::default();
-        assert_eq!(watch.check(CHECK_INTERVAL_MS, 100, true, true), Hang::None);
-        assert_eq!(watch.check(60_000, 60_100, true, true), Hang::None);
+        assert_eq!(watch.check(CHECK_INTERVAL_MS, hang(100)), Hang::None);
+        assert_eq!(watch.check(60_000, hang(60_100)), Hang::None);
     }
 
     #[test]
     fn a_hung_leader_does_not_shut_down_if_a_restart_would_not_help() {
         let mut watch = FlushWatch::default();
-        let checks =
-            (0..100).map(|check| watch.check(CHECK_INTERVAL_MS, check * CHECK_INTERVAL_MS, true, false));
+        let checks = (0..100).map(|check| {
+            watch.check(
+                CHECK_INTERVAL_MS,
+                FlushObservation { log_is_full: true, ..hang(check * CHECK_INTERVAL_MS) },
+            )
+        });
         let reported: Vec<_> = checks.filter(|hang| *hang != Hang::None).collect();
         assert_eq!(reported, [Hang::Begun]);
     }
@@ -157,17 +186,17 @@ mod tests {
     #[test]
     fn a_completed_flush_counts_as_progress() {
         let clock = Arc::new(SetClock::default());
-        let flushes = Flushes::new(clock.clone());
+        let flushes = Flushes::new(clock.clone(), Timeouts::default());
         let at = |ms| clock.0.store(ms, Ordering::Relaxed);
         at(10_000);
         flushes.begin();
         at(12_000);
         flushes.begin();
         assert_eq!(flushes.without_progress_ms(), 2_000);
-        flushes.end();
+        flushes.end(10_000);
         at(12_500);
         assert_eq!(flushes.without_progress_ms(), 500);
-        flushes.end();
+        flushes.end(12_000);
         assert_eq!(flushes.without_progress_ms(), 0);
     }
 

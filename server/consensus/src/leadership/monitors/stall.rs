@@ -7,16 +7,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::runtime::checks::CHECK_INTERVAL_MS;
+use crate::timeouts::UNDER_WAY_MS_MAX;
 
-/// The time after which a pending write counts as stalled, in milliseconds. It is longer than an election plus a slow
-/// flush, and shorter than usual session timeouts.
-pub(crate) const UNDER_WAY_MS_MAX: u64 = 3_000;
 /// The time for which one entry may stay uncommitted, in milliseconds. A mebibyte needs less than half of it on the slowest
 /// supported network.
 const UNCOMMITTED_MS_MAX: u64 = 10_000;
 
-/// Why a write has been in progress for more than three seconds. If there are several reasons, the first one in this
-/// order.
+/// Why a write has been in progress for too long. If there are several reasons, the first one in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stalled {
     #[error(
@@ -25,7 +22,7 @@ pub enum Stalled {
     )]
     Full,
     #[error(
-        "a write has been pending for more than 3 seconds because a disk flush is taking too long: check the disk"
+        "a write has been pending for longer than syncLimit allows because a disk flush is taking too long: check the disk"
     )]
     Disk,
     #[error(
@@ -44,6 +41,9 @@ pub(crate) struct StallObservation {
     pub lacks_room: bool,
     /// The time for which a flush has been in progress without any flush finishing, in milliseconds.
     pub flush_ms: u64,
+    pub flush_ms_max: u64,
+    /// Whether slow disks explain why writes are late.
+    pub waits_for_disks: bool,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +63,9 @@ impl StallWatch {
         self.lacks_room_ms =
             count_ms(self.lacks_room_ms, elapsed_ms, if seen.lacks_room { u64::MAX } else { 0 });
         self.flush_ms = count_ms(self.flush_ms, elapsed_ms, seen.flush_ms);
+        if seen.waits_for_disks {
+            self.sequences.clear();
+        }
         self.sequences.push_back((self.now_ms, seen.writes.end));
         while self.sequences.get(1).is_some_and(|(at_ms, _)| is_over(*at_ms, self.now_ms)) {
             self.sequences.pop_front();
@@ -71,7 +74,7 @@ impl StallWatch {
         let is_late = is_over(at_ms, self.now_ms) && seen.writes.start < next;
         if self.lacks_room_ms > UNDER_WAY_MS_MAX {
             Some(Stalled::Full)
-        } else if self.flush_ms > UNDER_WAY_MS_MAX {
+        } else if self.flush_ms > seen.flush_ms_max {
             Some(Stalled::Disk)
         } else {
             is_late.then_some(Stalled::Ensemble)
@@ -113,7 +116,13 @@ fn is_over(since_ms: u64, now_ms: u64) -> bool {
 mod tests {
     use super::*;
 
-    const IDLE: StallObservation = StallObservation { writes: 7..7, lacks_room: false, flush_ms: 0 };
+    const IDLE: StallObservation = StallObservation {
+        writes: 7..7,
+        lacks_room: false,
+        flush_ms: 0,
+        flush_ms_max: 3_000,
+        waits_for_disks: false,
+    };
 
     /// Returns the first check that reports a stall, and its reason.
     fn first(seen: impl Fn(u64) -> StallObservation) -> Option<(u64, Stalled)> {
@@ -168,6 +177,7 @@ mod tests {
             writes: writes.clone(),
             flush_ms: check * CHECK_INTERVAL_MS,
             lacks_room: true,
+            ..IDLE
         };
         assert_eq!(first(full), Some((9, Stalled::Full)));
         assert_eq!(first(|check| StallObservation { lacks_room: check % 10 != 0, ..IDLE }), None);
@@ -177,11 +187,14 @@ mod tests {
     fn a_pause_of_the_process_does_not_count_as_a_stall() {
         let mut watch = StallWatch::default();
         assert_eq!(
-            watch.check(250, &StallObservation { writes: 7..8, flush_ms: 100, lacks_room: true }),
+            watch.check(250, &StallObservation { writes: 7..8, flush_ms: 100, lacks_room: true, ..IDLE }),
             None
         );
         assert_eq!(
-            watch.check(60_000, &StallObservation { writes: 7..8, flush_ms: 60_100, lacks_room: true }),
+            watch.check(
+                60_000,
+                &StallObservation { writes: 7..8, flush_ms: 60_100, lacks_room: true, ..IDLE }
+            ),
             None
         );
     }

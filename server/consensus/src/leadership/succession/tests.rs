@@ -6,6 +6,8 @@ use proptest::prelude::*;
 
 use super::*;
 
+const HUNG: DiskHealth = DiskHealth { pending_ms: 11_000, flush_ms: 2 };
+
 /// The lasting faults of a member. The others cannot see that it hangs or stalls as a leader.
 #[derive(Clone, Copy, Debug, Default)]
 struct Faults {
@@ -28,6 +30,7 @@ fn view_of(leader: u64, members: &[Faults]) -> View {
         let is_near = faults.distant == own.distant;
         Voter {
             id,
+            disk: DiskHealth::default(),
             silent_ms: 0,
             is_near,
             is_prompt: is_near,
@@ -39,6 +42,7 @@ fn view_of(leader: u64, members: &[Faults]) -> View {
     };
     View {
         leader,
+        disk: if own.hangs { HUNG } else { DiskHealth::default() },
         voter_sets: vec![ids.clone().collect()],
         others: ids.filter(|id| *id != leader).map(voter).collect(),
         has_recent_quorum: true,
@@ -102,15 +106,19 @@ proptest! {
 }
 
 #[test]
-fn a_lasting_hang_ends_the_process_unless_it_is_the_only_voter() {
-    let report = Report { hang: Hang::Lasting, ..Report::default() };
-    let decided = [1, 3].map(|voters| decide(report, &view_of(0, &vec![Faults::default(); voters])));
-    assert_eq!(decided, [Decision::Stay, Decision::Exit]);
+fn another_leader_helps_only_if_the_others_are_a_quorum_with_better_disks() {
+    let helps = |(voters, hung)| {
+        let mut view = View { disk: HUNG, ..view_of(0, &vec![Faults::default(); voters]) };
+        view.others[..hung].iter_mut().for_each(|voter: &mut Voter| voter.disk = HUNG);
+        view.has_healthier_quorum()
+    };
+    let cases: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (5, 1), (5, 4)];
+    assert_eq!(cases.map(helps), [false, true, false, true, false]);
 }
 
 #[test]
 fn without_a_quorum_only_a_hung_disk_is_a_reason() {
-    let view = View { has_recent_quorum: false, ..view_of(0, &[Faults::default(); 3]) };
+    let view = View { has_recent_quorum: false, disk: HUNG, ..view_of(0, &[Faults::default(); 3]) };
     let report = Report { hang: Hang::Begun, newly_stalled: true, low_on_space: true, ..Report::default() };
     assert_eq!(decide(report, &view), Decision::HandOver(Reason::HungDisk));
     assert_eq!(decide(Report { log_is_full: true, ..report }, &view), Decision::Stay);

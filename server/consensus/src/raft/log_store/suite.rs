@@ -63,8 +63,11 @@ impl<L: LogDriver> StoreBuilder<Config, PendingSnapshot<L>, StateMachine, TempDi
         let snapshots = SnapshotStore::open(disk, snapshots::KEEP).expect("an empty disk opens");
         let snapshots = Arc::new(Snapshots::new(snapshots, (self.worker)(), (self.worker)()));
         let log_room = Arc::new(LogRoom::new(log.reader(), log.reserve()));
-        let log =
-            LogStore::new((self.drive)(log), Arc::new(Flushes::new(Arc::new(SystemClock))), Arc::default());
+        let log = LogStore::new(
+            (self.drive)(log),
+            Arc::new(Flushes::new(Arc::new(SystemClock), Default::default())),
+            Arc::default(),
+        );
         let log = PendingSnapshot { log, first: 0 };
         let machine =
             StateMachine::new(blank_replica(), snapshots, (self.worker)(), Arc::default(), log_room);

@@ -18,13 +18,17 @@ use crate::transport::peer::{FrameStream, StreamKind};
 use crate::types::TypeConfig;
 use crate::types::codec;
 
-/// Time limit for a member to send the result of an append, or the next result. The limit is longer than a slow
-/// flush, and shorter than the write stall after which a leader hands over.
+/// Time limit for a member to send the result of an append, or the next result. It begins again while the member
+/// reports a flush, and is shorter than the write stall after which a leader hands over.
 pub(super) const RESULT_DEADLINE: Duration = Duration::from_secs(1);
 /// The slowest connection to a member that still works, about 2 Mbit/s. The first entries on a new stream get the time
 /// that they need at this rate, in addition to [`RESULT_DEADLINE`]: the member has just answered, so it has not
 /// stopped. Otherwise a long entry on a slow network would be sent again forever.
 const BYTES_PER_MS_MIN: u64 = 256;
+/// The number of unanswered requests from which only one is sent in each [`BACKLOG_INTERVAL`]. A member's Raft reads at most
+/// 64 ahead of its disk. The second half thus lasts for ten seconds, in which the member applies entries and serves.
+const BACKLOG_REQUESTS: usize = 32;
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(320);
 
 type AppendResults<'s, R> = BoxStream<'s, Rpc<R, AppendResult<TypeConfig<R>>>>;
 
@@ -169,13 +173,23 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                 return None;
             }
             let unacknowledged = in_flight.front().map(|(_, first_index, _)| *first_index);
+            let last_of_backlog = in_flight.back().filter(|_| in_flight.len() >= BACKLOG_REQUESTS);
+            let not_before = last_of_backlog.map(|(sent, ..)| *sent + BACKLOG_INTERVAL);
             let result = tokio::select! {
                 biased;
                 result = R::timeout_at(*progress + RESULT_DEADLINE, stream.incoming.recv()), if !in_flight.is_empty() => {
-                    *progress = R::Instant::now().max(*progress);
                     match result {
-                        Ok(frame) => frame.ok_or_else(closed::<R>).and_then(|frame| client.decode_result(frame)),
-                        Err(_) => Err(unreachable::<R>(io::ErrorKind::TimedOut.into())),
+                        Ok(frame) => {
+                            *progress = R::Instant::now().max(*progress);
+                            frame.ok_or_else(closed::<R>).and_then(|frame| client.decode_result(frame))
+                        }
+                        Err(_) => match client.followers.lock().flushing(client.target) {
+                            Some(reported) if reported > *progress => {
+                                *progress = reported;
+                                continue;
+                            }
+                            _ => Err(unreachable::<R>(io::ErrorKind::TimedOut.into())),
+                        },
                     }
                 }
                 permit = stream.outgoing.reserve(), if next.is_some() => match permit {
@@ -195,7 +209,7 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
                     }
                     Err(_) => Err(closed::<R>()),
                 },
-                request = next_of(input), if next.is_none() && input.is_some() && *in_flight_bytes < client.window_bytes => {
+                request = next_after::<R, _>(not_before, input), if next.is_none() && input.is_some() && *in_flight_bytes < client.window_bytes => {
                     *next = request.map(|request| Request::of(&request));
                     if next.is_none() {
                         *input = None;
@@ -219,4 +233,14 @@ impl<'c, S, R: AsyncRuntime> AppendPipeline<'c, S, R> {
 
 async fn next_of<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
     input.as_mut()?.next().await
+}
+
+async fn next_after<R: AsyncRuntime, S: Stream + Unpin>(
+    not_before: Option<R::Instant>,
+    input: &mut Option<S>,
+) -> Option<S::Item> {
+    if let Some(time) = not_before {
+        R::sleep_until(time).await;
+    }
+    next_of(input).await
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join};
 use openraft::AsyncRuntime;
@@ -9,12 +10,15 @@ use openraft::raft::VoteRequest;
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
 
-use super::{CALL_DEADLINE, PeerClient};
+use super::PeerClient;
 use crate::history::frames::{Answer, Verdict};
 use crate::history::outline::Outline;
 use crate::transport::dials::first_answer;
 use crate::transport::peer::{self, FrameStream, StreamKind};
 use crate::types::{RaftVote, TypeConfig, codec};
+
+/// Time limit for a comparison, which may have to wait for a read barrier and for its entry.
+const COMPARISON_DEADLINE: Duration = Duration::from_millis(2_500);
 
 /// Returns whether a quorum confirms this member as the leader of a term, after the call. It is set when Raft runs.
 pub(crate) type Confirm = OnceLock<Box<dyn Fn(u64) -> BoxFuture<'static, bool> + Send + Sync>>;
@@ -26,7 +30,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
         // The question is sent after both streams are open, so the process that answers also has the other one.
         let open_both = || try_join(self.open(kind), self.open(StreamKind::PreVote));
         let (stream, question) = first_answer::<R, _, _>(open_both).await?;
-        let compared = R::timeout(CALL_DEADLINE, self.compare(question, vote)).await;
+        let compared = R::timeout(COMPARISON_DEADLINE, self.compare(question, vote)).await;
         compared.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map(|()| stream)
     }
 
@@ -35,7 +39,9 @@ impl<R: AsyncRuntime> PeerClient<R> {
         let question = codec::encode_vote_request(&VoteRequest::<TypeConfig<R>>::new(vote, None));
         stream.outgoing.send(question).await.map_err(|_| peer::closed())?;
         let answer = stream.incoming.recv().await.ok_or_else(peer::closed)?;
-        let Answer { vote: their_vote, outline } = Answer::decode(answer).map_err(io::Error::other)?;
+        let Answer { vote: their_vote, outline, reports_disk } =
+            Answer::decode(answer).map_err(io::Error::other)?;
+        self.followers.lock().set_reports_disk(self.target, reports_disk);
         #[cfg(feature = "fault")]
         let outline = outline.filter(|_| !is_on("uncompared-history"));
         let term = vote.leader_id.term;

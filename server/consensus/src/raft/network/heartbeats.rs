@@ -14,16 +14,17 @@ use openraft::{AsyncRuntime, Instant as _};
 
 use super::appends::RESULT_DEADLINE;
 use super::{PeerClient, Rpc, closed, unreachable};
+use crate::disk_health::DiskHealth;
 use crate::options::LEADER_LEASE_MS;
 use crate::transport::peer::{FrameStream, StreamKind};
 use crate::types::TypeConfig;
 use crate::types::codec;
 
 /// The time without an answer after which a heartbeat is repeated. The lease has no gaps if two answers arrive within it.
-/// The repetitions also keep a member from requesting votes while its answers wait for a flush.
+/// The repetitions also keep a member of 0.4.0 from requesting votes while its answers wait for a flush.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(LEADER_LEASE_MS * 2 / 5);
 /// The age of an unanswered heartbeat at which its stream is closed, even if earlier ones are still being answered. A member
-/// may have to wait for two flushes.
+/// of 0.4.0 may have to wait for two flushes.
 const AGE_MAX: Duration = RESULT_DEADLINE.saturating_mul(2);
 
 type Answer<R> = Rpc<R, AppendResult<TypeConfig<R>>>;
@@ -51,7 +52,11 @@ impl<R: AsyncRuntime> PeerClient<R> {
                 Heartbeats { stream: opened.map_err(unreachable::<R>)?, unanswered: VecDeque::new() }
             }
         };
-        match heartbeats.exchange(self, codec::encode_append(&request)).await? {
+        let mut frame = codec::encode_append(&request);
+        if self.followers.lock().reports_disk(self.target) {
+            frame = self.flushes.ensemble().prepend_to(&frame);
+        }
+        match heartbeats.exchange(self, frame).await? {
             Ok(matching) => {
                 self.heartbeats = Some(heartbeats);
                 Ok(Ok(matching))
@@ -88,8 +93,12 @@ impl<R: AsyncRuntime> Heartbeats<R> {
         Err(unreachable::<R>(io::ErrorKind::TimedOut.into()))
     }
 
-    fn record(&mut self, client: &PeerClient<R>, answer: Bytes) -> Answer<R> {
+    fn record(&mut self, client: &PeerClient<R>, mut answer: Bytes) -> Answer<R> {
         let sent = self.unanswered.pop_front().ok_or_else(closed::<R>)?;
+        if let Some(disk) = DiskHealth::take_from(&mut answer) {
+            let hang_ms = client.flushes.timeouts().hang_ms();
+            client.followers.lock().on_disk(client.target, disk, hang_ms, R::Instant::now());
+        }
         let result = client.decode_result(answer)?;
         client.on_append_result(sent, &result);
         Ok(result)

@@ -2,6 +2,7 @@
 //! name of a check.
 
 mod old_disks;
+mod stalls;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -332,19 +333,4 @@ fn the_acl_size_limit_is_enforced_on_every_member() {
 #[test]
 fn replays_to_random_zxids_equal_the_recorded_trees() {
     (0..6).for_each(crate::replay::run);
-}
-
-/// A leader hands over only to a member that it hears.
-#[test]
-fn a_member_whose_disk_hangs_answers_no_heartbeats() {
-    world::run(1, |world| async move {
-        let leader = world.start_with_session(3).await;
-        let hanging = (leader + 1) % 3;
-        world.set_flush_time_ms(hanging, Some(5_000..5_001));
-        world.propose_and_wait(leader, create("/hangs")).await;
-        world.sleep(Duration::from_secs(3)).await;
-        let id = |member| world.member(member).origin().member;
-        let seen = world.member(leader).survey().await[&id(leader)].replication[&id(hanging)];
-        assert!(!seen.is_heard, "LIVE: member {hanging} counts as a possible successor");
-    });
 }
