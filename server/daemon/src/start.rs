@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use zke_consensus::runtime::clock::SystemClock;
-use zke_consensus::transport::grpc::{GrpcTransport, SharedTransport};
+use zke_consensus::transport::grpc::{GrpcTransport, Location, SharedTransport};
 use zke_consensus::{Drivers, MemberHandle, Options, Setup, StartError, TokioRuntime, serve_members};
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -143,7 +143,9 @@ async fn serve(
     stats.flushes.get_or_init(|| log_disk.flushes());
     let http = HttpPort::loading(config.admin_http.as_ref(), [disk.clone(), log_disk.clone()]).await;
     let mut http = http.context("cannot render the metrics")?;
-    let transport = GrpcTransport::new(security.clone());
+    let listening = peers.as_ref().and_then(|peers| peers.local_addr().ok());
+    let location = listening.map(|socket| Location { node: members.own_node(), listens_at: socket.ip() });
+    let transport = GrpcTransport::at(location, security.clone());
     let started = match finish_recovery(&disk, &log_disk, members.own_node()) {
         Ok(()) => {
             let setup =

@@ -1,16 +1,18 @@
 //! Opens connections to a member, with TLS (see [`crate::tls`]) or without.
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::AsFd;
-use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use hyper_util::rt::TokioIo;
 use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tonic::transport::{Channel, Endpoint, Error};
+use tonic::transport::{Channel, Endpoint};
 
-use crate::resolver::Resolver;
 use crate::tls::HANDSHAKE_TIMEOUT;
 
 /// The idle time before a connection is probed, and the time limit for the reply. A machine that
@@ -21,27 +23,53 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// milliseconds.
 #[cfg(target_os = "linux")]
 const SILENCE_MS_MAX: u32 = 5_000;
+/// The silence after which a new connection is tried beside the old one. TCP itself doubles its pause after each lost
+/// packet, so it can stay silent for seconds after the network has recovered.
+pub const REDIAL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Connects to `address` (host:port) without TLS. After a lost connection, the channel resolves the
-/// name and connects again.
+/// Connects to `socket`, with another attempt after each [`REDIAL_INTERVAL`].
 ///
 /// # Errors
-/// If there is no reply within 5 s.
-pub async fn connect_plain(address: &str, resolver: Arc<Resolver>) -> Result<Channel, Error> {
-    let target = address.to_owned();
-    let dial = tower::service_fn(move |_: http::Uri| {
-        let (target, resolver) = (target.clone(), resolver.clone());
-        async move { dial_plain(&target, &resolver).await.map(TokioIo::new) }
-    });
-    endpoint().connect_with_connector(dial).await
+/// If an attempt fails, or there is no reply within 5 s.
+pub async fn connect_socket(socket: SocketAddr) -> io::Result<TcpStream> {
+    let connect = async {
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            attempts.push(TcpStream::connect(socket));
+            if let Ok(Some(connected)) = tokio::time::timeout(REDIAL_INTERVAL, attempts.next()).await {
+                return connected;
+            }
+        }
+    };
+    let tcp = within_deadline(connect).await?;
+    tcp.set_nodelay(true)?;
+    Ok(tcp)
 }
 
-/// Connects to `address` (host:port) without TLS and without HTTP/2.
+/// Starts HTTP/2 on a connection. The channel never reconnects: its calls fail after the connection is lost.
 ///
 /// # Errors
-/// If there is no reply within 5 s.
-pub async fn dial_plain(address: &str, resolver: &Resolver) -> io::Result<TcpStream> {
-    within_deadline(tcp(address, resolver)).await
+/// If the connection fails.
+pub async fn channel_on<S>(connection: S) -> io::Result<Channel>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let mut connection = Some(TokioIo::new(connection));
+    let once = tower::service_fn(move |_: http::Uri| {
+        std::future::ready(connection.take().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)))
+    });
+    endpoint().connect_with_connector(once).await.map_err(io::Error::other)
+}
+
+/// Chooses between the errors at two addresses of one member. A server's denial is the most useful one. `ConnectionRefused`
+/// means that the member does not run, so it is returned only if both errors have this kind.
+pub fn more_telling(earlier: Option<io::Error>, later: io::Error) -> io::Error {
+    let rank = |error: &io::Error| match error.kind() {
+        io::ErrorKind::ConnectionRefused => 0,
+        io::ErrorKind::PermissionDenied => 2,
+        _ => 1,
+    };
+    earlier.filter(|earlier| rank(earlier) > rank(&later)).unwrap_or(later)
 }
 
 /// Enables TCP keepalive, so that the connection closes after the other machine fails. A failed machine sends no reset.
@@ -78,8 +106,8 @@ pub(crate) fn endpoint() -> Endpoint {
 
 /// Connects to `address`. An IPv6 address is in brackets, and may have a zone, which only the
 /// system's resolver can read.
-pub(crate) async fn tcp(address: &str, resolver: &Resolver) -> io::Result<TcpStream> {
-    let tcp = resolver.connect(address).await?;
+pub(crate) async fn tcp(address: &str) -> io::Result<TcpStream> {
+    let tcp = TcpStream::connect(host_and_port(address)?).await?;
     tcp.set_nodelay(true)?;
     Ok(tcp)
 }
@@ -111,10 +139,10 @@ mod tests {
         // The resolver accepts the name of a network interface only in link-local addresses, but its
         // number in all. Loopback is always number 1.
         for host in ["[::1]", "[::1%1]"] {
-            tcp(&format!("{host}:{port}"), &Resolver::default()).await.expect(host);
+            tcp(&format!("{host}:{port}")).await.expect(host);
         }
         for wrong in ["", "::1", "zk", "zk:", "zk:x"] {
-            assert!(tcp(wrong, &Resolver::default()).await.is_err(), "{wrong}");
+            assert!(tcp(wrong).await.is_err(), "{wrong}");
         }
     }
 }

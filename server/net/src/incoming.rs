@@ -216,7 +216,8 @@ where
                     greeted = timeout(HANDSHAKE_TIMEOUT, read_preface(greeting, frames.is_some())) => greeted,
                 };
                 match greeted.unwrap_or_else(|_| Err(TlsError::Accept(io::ErrorKind::TimedOut.into()))) {
-                    Ok((stream, info, start)) => {
+                    Ok((stream, mut info, start)) => {
+                        info.source = Some(peer);
                         known.remember(address);
                         let connection = Connection::new(stream, info, connections.take_over(address));
                         // Sending fails only if the server has stopped in the meantime.

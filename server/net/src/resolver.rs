@@ -1,29 +1,26 @@
-//! The last IP addresses of the members' names, so that an election needs no DNS.
+//! The IP addresses of the members' names, so that an election depends neither on DNS nor on the age of its answers.
 //!
-//! Every new connection still starts a lookup, because pods change their addresses. The last address is used only if
-//! that lookup fails or is slow. It may belong to another server by then: the hello and the certificate detect that.
-//! Only the names of the current members are remembered.
-//!
-//! The operator also announces the addresses of pods. They count like a lookup, so a new process or pod needs no DNS either.
+//! A name has the addresses of its last successful lookup, the one that the operator has announced, the one from which its
+//! member last connected, and the one at which it last answered. Each may be outdated or belong to another server, so all
+//! are tried. Only the names of the current members are remembered.
+
+mod known;
+mod race;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, timeout};
 
 use crate::dial::host_and_port;
+use known::{Known, Source};
 
-/// The wait for a lookup before the last address is used. The probe of a lost leader has only 25 ms.
-const LOOKUP_WAIT: Duration = Duration::from_millis(10);
-/// The time between two lookups while an address does not answer. A leader repeats a failed connection as often.
-const SILENT_INTERVAL: Duration = Duration::from_millis(100);
+pub use race::Answer;
+
 /// The time between two lookups without a connection. It is below the 30 s for which Kubernetes caches a name.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The same after a failed lookup. The name of a new pod appears within seconds.
@@ -35,7 +32,7 @@ const LOOKUPS_MAX: usize = 4;
 /// A blocking lookup of `host:port`.
 type Lookup = fn(&str) -> io::Result<Vec<SocketAddr>>;
 
-/// Opens TCP connections to addresses of the form `host:port`.
+/// Finds the servers at addresses of the form `host:port`.
 pub struct Resolver {
     names: Mutex<BTreeMap<String, Arc<Name>>>,
     /// The members whose host is an IP address, and needs no lookup.
@@ -50,41 +47,8 @@ struct Name {
     lookups: Arc<Semaphore>,
     /// The start of the last lookup.
     started: Mutex<Option<Instant>>,
-    /// Marked as changed at the end of each lookup.
+    /// Marked as changed at the end of each lookup, and by each new address.
     known: watch::Sender<Known>,
-}
-
-#[derive(Clone, Default)]
-struct Known {
-    /// The addresses to connect to.
-    sockets: Vec<SocketAddr>,
-    /// The result of the last successful lookup.
-    resolved: Vec<SocketAddr>,
-    /// The announced address, unless the result of the lookups has changed since. A cache may repeat an outdated result.
-    announced: Option<SocketAddr>,
-    /// The error of the last lookup, if it failed.
-    failure: Option<String>,
-}
-
-impl Known {
-    fn on_lookup(&mut self, found: io::Result<Vec<SocketAddr>>) {
-        match found {
-            Ok(sockets) => {
-                let announced = self.announced.filter(|_| sockets == self.resolved);
-                *self = Known { resolved: sockets.clone(), sockets, announced, failure: None };
-            }
-            Err(error) => {
-                self.failure = Some(error.to_string());
-                self.use_announced();
-            }
-        }
-    }
-
-    fn use_announced(&mut self) {
-        if let Some(socket) = self.announced.filter(|socket| !self.sockets.contains(socket)) {
-            self.sockets = vec![socket];
-        }
-    }
 }
 
 impl Default for Resolver {
@@ -112,7 +76,7 @@ impl Resolver {
             let name = names.entry(address).or_insert_with_key(|address| {
                 let name = Name::new(address.clone());
                 if let Some(ip) = self.announced.lock().get(address) {
-                    name.announce(*ip);
+                    name.on_hint(Source::Operator, (*ip, 0).into());
                 }
                 name
             });
@@ -125,61 +89,53 @@ impl Resolver {
         }
     }
 
-    /// Sets the IP addresses to use while lookups fail or are slow, by `host:port`. An unchanged one is no news, and
-    /// replaces no later lookup.
+    /// Sets the IP addresses that the operator reports, by `host:port`. An unchanged one is ignored, because it may be
+    /// outdated.
     pub fn announce(&self, addresses: BTreeMap<String, IpAddr>) {
         let (names, mut announced) = (self.names.lock(), self.announced.lock());
         for (address, name) in names.iter() {
             if let Some(ip) = addresses.get(address).filter(|ip| announced.get(address) != Some(ip)) {
-                name.announce(*ip);
+                name.on_hint(Source::Operator, (*ip, 0).into());
             }
         }
         *announced = addresses;
     }
 
-    /// Starts a lookup if `address` is remembered. Does not wait for it.
-    pub fn refresh(&self, address: &str) {
+    /// Records that the member at `address` has connected from `source`. The caller must have checked its identity.
+    pub fn learn(&self, address: &str, source: SocketAddr) {
         if let Some(name) = self.name(address) {
-            name.start_lookup(self.lookup);
+            name.on_hint(Source::Caller, source);
         }
     }
 
-    /// The last resolved or announced IP addresses of `address`. Empty if there is none.
+    /// The IP addresses of `address`, in the order in which they are tried. Empty if it is not remembered.
     pub fn last(&self, address: &str) -> Vec<SocketAddr> {
-        self.name(address).map(|name| name.known.borrow().sockets.clone()).unwrap_or_default()
+        self.name(address).map(|name| name.known.borrow().sockets()).unwrap_or_default()
     }
 
-    /// Whether one of the remembered addresses has this IP address, according to its last successful lookup.
+    /// Whether one of the remembered addresses has this IP address.
     pub fn knows(&self, ip: IpAddr) -> bool {
-        let has_ip = |name: &Arc<Name>| name.known.borrow().sockets.iter().any(|socket| socket.ip() == ip);
+        let has_ip = |name: &Arc<Name>| name.known.borrow().sockets().iter().any(|socket| socket.ip() == ip);
         let is_literal = self.literals.lock().contains(&ip);
         is_literal || self.names.lock().values().any(has_ip)
     }
 
-    /// Connects to `address`. The caller sets the time limit.
-    pub(crate) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let Some(name) = self.name(address) else { return TcpStream::connect(host_and_port(address)?).await };
-        let mut known = name.known.subscribe();
-        name.start_lookup(self.lookup);
-        let wait = if known.borrow().sockets.is_empty() { Duration::MAX } else { LOOKUP_WAIT };
-        let _ = timeout(wait, known.changed()).await;
-        loop {
-            let Known { sockets, failure, .. } = known.borrow_and_update().clone();
-            if sockets.is_empty() {
-                return Err(io::Error::other(
-                    failure.unwrap_or_else(|| "the name has no address".to_owned()),
-                ));
-            }
-            // An old address may never answer, so a new one replaces it at once.
-            let mut connecting = pin!(TcpStream::connect(sockets.as_slice()));
-            while known.borrow_and_update().sockets.iter().all(|socket| sockets.contains(socket)) {
-                tokio::select! {
-                    connected = &mut connecting => return connected,
-                    _ = known.changed() => {}
-                    () = sleep(SILENT_INTERVAL) => name.start_lookup(self.lookup),
-                }
-            }
+    /// Calls `attempt` with the IP addresses of `address` until one succeeds, also with those that appear meanwhile. The
+    /// attempts overlap. The caller sets the time limit.
+    ///
+    /// # Errors
+    /// The kind is `ConnectionRefused` only if every attempt has failed with it.
+    pub async fn reach<T, F>(&self, address: &str, attempt: impl Fn(SocketAddr) -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<Answer<T>>>,
+    {
+        if let Ok(socket) = address.parse() {
+            let (Answer::Proven(value) | Answer::Plausible(value) | Answer::Doubtful(value)) =
+                attempt(socket).await?;
+            return Ok(value);
         }
+        let name = self.name(address).unwrap_or_else(|| Name::new(address.to_owned()));
+        race::run(&name, self.lookup, attempt).await
     }
 
     fn name(&self, address: &str) -> Option<Arc<Name>> {
@@ -198,11 +154,22 @@ impl Name {
         })
     }
 
-    fn announce(&self, ip: IpAddr) {
+    /// Records the IP address and the zone of `socket`. The port is always that of the name.
+    fn on_hint(&self, source: Source, mut socket: SocketAddr) {
         let Ok((_, port)) = host_and_port(&self.address) else { return };
-        self.known.send_modify(|known| {
-            known.announced = Some(SocketAddr::new(ip, port));
-            known.use_announced();
+        socket.set_ip(socket.ip().to_canonical());
+        socket.set_port(port);
+        self.known.send_if_modified(|known| {
+            let is_new = !known.sockets().contains(&socket);
+            known.on_hint(source, socket, Instant::now());
+            is_new
+        });
+    }
+
+    fn on_answer(&self, socket: SocketAddr, begun: Instant) {
+        self.known.send_if_modified(|known| {
+            known.on_answer(socket, begun);
+            false
         });
     }
 
@@ -214,21 +181,24 @@ impl Name {
             let found = lookup(&name.address);
             // Release the permit first: a connection that gets none waits for the result of a running lookup.
             drop(permit);
-            let before = name.known.borrow().clone();
+            let was_usable = {
+                let known = name.known.borrow();
+                known.failure.is_none() && !known.sockets().is_empty()
+            };
             if let Err(error) = &found
-                && before.failure.is_none()
-                && !before.sockets.is_empty()
+                && was_usable
             {
                 tracing::info!(address = %name.address, %error, "cannot resolve a member; using its last address");
             }
-            name.known.send_modify(|known| known.on_lookup(found));
+            name.known.send_modify(|known| known.on_lookup(found, Instant::now()));
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::net::{TcpListener, TcpSocket, TcpStream};
+    use tokio::time::{sleep, timeout};
 
     use super::*;
 
@@ -242,8 +212,13 @@ mod tests {
         found.map(|socket| vec![socket]).ok_or_else(|| io::Error::other("no such name"))
     }
 
+    async fn connect(socket: SocketAddr) -> io::Result<Answer<TcpStream>> {
+        TcpStream::connect(socket).await.map(Answer::Proven)
+    }
+
     async fn reached(resolver: &Resolver) -> SocketAddr {
-        let connected = timeout(Duration::from_secs(1), resolver.connect(NAME)).await.expect("in time");
+        let connected =
+            timeout(Duration::from_secs(1), resolver.reach(NAME, connect)).await.expect("in time");
         connected.unwrap().peer_addr().unwrap()
     }
 
@@ -296,27 +271,87 @@ mod tests {
         let resolver = Resolver { lookup: |_| Err(io::Error::other("no DNS")), ..Resolver::default() };
         resolver.announce([(address.clone(), socket.ip())].into());
         resolver.keep(vec![address.clone()]);
-        assert_eq!(resolver.connect(&address).await.unwrap().peer_addr().unwrap(), socket);
+        assert_eq!(resolver.reach(&address, connect).await.unwrap().peer_addr().unwrap(), socket);
+    }
+
+    fn at(host: u8) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, host], 2888))
     }
 
     #[test]
-    fn without_dns_the_address_that_changed_last_is_used() {
-        let at = |host: u8| SocketAddr::from(([127, 0, 0, host], 2888));
+    fn an_announced_address_is_kept_until_it_is_known_to_be_outdated() {
         let (resolver, name) = (Resolver::default(), Name::new(NAME.to_owned()));
         resolver.names.lock().insert(NAME.to_owned(), name.clone());
         let announce = |host| resolver.announce([(NAME.to_owned(), at(host).ip())].into());
-        let resolve_then_fail = |host| {
-            name.known.send_modify(|known| known.on_lookup(Ok(vec![at(host)])));
-            assert_eq!(resolver.last(NAME), [at(host)]);
-            name.known.send_modify(|known| known.on_lookup(Err(io::Error::other("no DNS"))));
+        let resolve = |host, after_s| {
+            let now = Instant::now() + Duration::from_secs(after_s);
+            name.known.send_modify(|known| known.on_lookup(Ok(vec![at(host)]), now));
+            resolver.last(NAME)
         };
-        resolve_then_fail(1);
+        resolve(1, 0);
         announce(2);
-        assert_eq!(resolver.last(NAME), [at(2)]);
-        resolve_then_fail(1);
-        assert_eq!(resolver.last(NAME), [at(2)], "a cache has repeated the old address");
-        resolve_then_fail(3);
+        assert_eq!(resolve(1, 600), [at(2), at(1)], "a cache repeats the old address");
+        assert_eq!(resolve(2, 0), [at(2)]);
+        assert_eq!(resolve(1, 0), [at(1), at(2)], "a second cache still has the old address");
+        name.on_answer(at(3), Instant::now());
         announce(2);
-        assert_eq!(resolver.last(NAME), [at(3)], "the operator has missed a change");
+        assert_eq!(resolve(3, 0), [at(3)], "the operator has missed a change");
+        assert_eq!(resolve(4, 600), [at(4)]);
+    }
+
+    /// Returns the winner among a caller's address (2), which is tried first, and the resolved one (1).
+    async fn race(caller: &str, resolved: &str) -> Result<SocketAddr, io::ErrorKind> {
+        let resolver = Resolver { lookup: |_| Ok(vec![at(1)]), ..Resolver::default() };
+        resolver.keep(vec![NAME.to_owned()]);
+        while resolver.last(NAME).is_empty() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        resolver.learn(NAME, "[::ffff:127.0.0.2]:50000".parse().unwrap());
+        let attempt = |socket| async move {
+            match if socket == at(2) { caller } else { resolved } {
+                "right" => {
+                    sleep(Duration::from_millis(60)).await;
+                    Ok(Answer::Proven(socket))
+                }
+                "doubtful" => Ok(Answer::Doubtful(socket)),
+                "refuses" => Err(io::ErrorKind::ConnectionRefused.into()),
+                "resets" => Err(io::ErrorKind::ConnectionReset.into()),
+                "denies" => Err(io::ErrorKind::PermissionDenied.into()),
+                _ => std::future::pending().await,
+            }
+        };
+        let reached = timeout(Duration::from_secs(2), resolver.reach(NAME, attempt)).await;
+        reached.map_err(|_| io::ErrorKind::TimedOut)?.map_err(|error| error.kind())
+    }
+
+    #[tokio::test]
+    async fn no_outdated_address_hides_the_right_one() {
+        for wrong in ["silent", "refuses", "resets", "denies", "doubtful"] {
+            assert_eq!(
+                tokio::join!(race(wrong, "right"), race("right", wrong)),
+                (Ok(at(1)), Ok(at(2))),
+                "{wrong}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_counts_as_refused_only_if_all_addresses_refuse_it() {
+        let cases = [
+            ("refuses", "refuses", Err(io::ErrorKind::ConnectionRefused)),
+            ("refuses", "silent", Err(io::ErrorKind::TimedOut)),
+            ("refuses", "resets", Err(io::ErrorKind::ConnectionReset)),
+            ("resets", "refuses", Err(io::ErrorKind::ConnectionReset)),
+            ("denies", "silent", Err(io::ErrorKind::PermissionDenied)),
+            ("doubtful", "refuses", Err(io::ErrorKind::Other)),
+            ("silent", "doubtful", Ok(at(1))),
+        ];
+        let checks = cases.map(|(caller, resolved, expected)| async move {
+            assert_eq!(race(caller, resolved).await, expected, "{caller}, {resolved}");
+        });
+        futures::future::join_all(checks).await;
+        let resolver =
+            Resolver { lookup: |_| Err(io::ErrorKind::ConnectionRefused.into()), ..Resolver::default() };
+        assert_eq!(resolver.reach(NAME, connect).await.unwrap_err().kind(), io::ErrorKind::Other);
     }
 }

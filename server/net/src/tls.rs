@@ -13,6 +13,7 @@ mod chain;
 mod signatures;
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +34,6 @@ use tonic::transport::Channel;
 use crate::certificate;
 use crate::dial::{endpoint, host_and_port, tcp, within_deadline};
 use crate::pem::{self, PemError};
-use crate::resolver::Resolver;
 use chain::{BoundedVerifier, usable_intermediates};
 
 pub use chain::usable_intermediates_with;
@@ -143,7 +143,6 @@ pub struct Target {
     address: String,
     connector: TlsConnector,
     name: ServerName<'static>,
-    resolver: Arc<Resolver>,
 }
 
 impl Target {
@@ -160,12 +159,7 @@ impl Target {
         // Any valid name works: the verifier checks only the identity, and the server has only one
         // certificate.
         let name = ServerName::try_from("zkd").expect("zkd is a valid DNS name");
-        Ok(Target {
-            address: address.to_owned(),
-            connector: TlsConnector::from(config),
-            name,
-            resolver: Arc::default(),
-        })
+        Ok(Target { address: address.to_owned(), connector: TlsConnector::from(config), name })
     }
 
     /// Creates a target whose certificate is not from an ensemble's own CA. `config` verifies the certificate against
@@ -178,17 +172,15 @@ impl Target {
         // An IPv6 zone selects the local interface, and is not part of the host name.
         let name = host.split('%').next().unwrap_or_default().to_owned();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        Ok(Target {
-            address: address.to_owned(),
-            connector: TlsConnector::from(config),
-            name,
-            resolver: Arc::default(),
-        })
+        Ok(Target { address: address.to_owned(), connector: TlsConnector::from(config), name })
     }
 
-    /// Uses the addresses that `resolver` remembers if a lookup fails or is slow.
-    pub fn resolved_by(self, resolver: Arc<Resolver>) -> Target {
-        Target { resolver, ..self }
+    /// Starts TLS on a connection to one of the server's IP addresses.
+    ///
+    /// # Errors
+    /// The same as for [`Target::dial`].
+    pub async fn secure(&self, tcp: TcpStream) -> io::Result<client::TlsStream<TcpStream>> {
+        within_deadline(self.connector.connect(self.name.clone(), tcp)).await
     }
 
     /// Opens one connection without HTTP/2.
@@ -196,10 +188,7 @@ impl Target {
     /// # Errors
     /// If there is no reply within 5 s, or the handshake fails.
     pub async fn dial(&self) -> io::Result<client::TlsStream<TcpStream>> {
-        let connect = async {
-            self.connector.connect(self.name.clone(), tcp(&self.address, &self.resolver).await?).await
-        };
-        within_deadline(connect).await
+        within_deadline(async { self.secure(tcp(&self.address).await?).await }).await
     }
 
     /// Opens a connection with HTTP/2. After a lost connection, the channel connects again.
@@ -276,6 +265,8 @@ pub struct PeerInfo {
     pub uri: Option<String>,
     /// The issue number of the caller's certificate.
     pub issue: u64,
+    /// The other end of the connection, which may be a proxy.
+    pub source: Option<SocketAddr>,
     certificate: Option<Arc<CertificateDer<'static>>>,
 }
 
@@ -301,6 +292,7 @@ pub(crate) async fn accept(
     let info = certificates.first().map(|leaf| PeerInfo {
         uri: certificate::identity(leaf),
         issue: certificate::issue(leaf),
+        source: None,
         certificate: Some(Arc::new(leaf.clone())),
     });
     Ok((tls, info.unwrap_or_default()))

@@ -1,16 +1,24 @@
 //! Accepts the streams of other members. The caller's certificate is checked before any of its messages is read.
+//!
+//! An accepted stream also shows where its sender is, which DNS may report only later.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::BoxStream;
 use openraft_rt_tokio::TokioRuntime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
@@ -21,19 +29,27 @@ use zke_net::incoming::{
     Connection, MemberAddresses, only_pods, plain_incoming, private_incoming, tls_incoming,
 };
 use zke_net::tls::{PeerInfo, TlsError};
+use zke_tree::MemberId;
 
 use crate::handle::MemberHandle;
 use crate::transport::direct::Direct;
 use crate::transport::grpc::v1::peer_server::{Peer, PeerServer};
 use crate::transport::grpc::v1::{Frame, Nothing};
-use crate::transport::grpc::{Credentials, FRAME_BYTES_MAX, HELLO, Security, pump, to_status};
-use crate::transport::peer::{FrameStream, Hello, Transport as _};
+use crate::transport::grpc::{
+    Credentials, FRAME_BYTES_MAX, HELLO, Location, Security, location, pump, to_status,
+};
+use crate::transport::peer::{FrameStream, Hello, StreamKind, Transport as _};
+use crate::types::PeerNode;
 
 /// Maximum number of streams per connection. A member has one link, and at most one vote and one snapshot for
 /// each other member.
 const STREAMS_MAX: u32 = 64;
 /// Maximum number of accepted connections without HTTP/2 that wait for a task. They normally get one at once.
 const FRAMES_READY_MAX: usize = 16;
+/// The pause between two attempts to show a member the address of this one.
+const INTRODUCTION_INTERVAL: Duration = Duration::from_secs(1);
+/// The time after the start at which these attempts end. The caches of DNS have usually expired by then.
+const INTRODUCTION_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Serves other members on `listener` until the future is dropped.
 pub async fn serve_members(
@@ -47,6 +63,8 @@ pub async fn serve_members(
     };
     let addresses = member.parts.addresses.clone();
     let members: MemberAddresses = Box::new(move |address| addresses.is_member_at(address));
+    let mut introduction = JoinSet::new();
+    introduction.spawn(timeout(INTRODUCTION_DEADLINE, introduce(member.clone())));
     let service = Service { member, credentials };
     let direct = service.clone();
     let service = PeerServer::new(service).max_decoding_message_size(FRAME_BYTES_MAX);
@@ -86,6 +104,26 @@ pub async fn serve_members(
     }
 }
 
+/// Opens one stream to each other member, so that it learns the IP address of this process. A follower would otherwise
+/// call another one only in an election, and an observer never.
+async fn introduce(member: MemberHandle<TokioRuntime>) {
+    let (core, addresses) = (&member.parts.core, &member.parts.addresses);
+    if !addresses.location().is_some_and(Location::has_host_name) {
+        return;
+    }
+    let call = |id: MemberId, node: PeerNode| async move {
+        while let Ok(hello) = core.member.hello(StreamKind::Survey, id)
+            && addresses.open(node.clone(), hello).await.is_err()
+        {
+            sleep(INTRODUCTION_INTERVAL).await;
+        }
+    };
+    let membership = core.membership();
+    let others = membership.nodes().filter(|(id, _)| **id != core.member.id().0);
+    let calls: Vec<_> = others.map(|(id, node)| call(MemberId(*id), node.clone())).collect();
+    join_all(calls).await;
+}
+
 #[derive(Clone)]
 struct Service {
     member: MemberHandle<TokioRuntime>,
@@ -121,12 +159,30 @@ impl Service {
         &self,
         hello: Result<Bytes, Status>,
         caller: &PeerInfo,
+        metadata: &MetadataMap,
     ) -> Result<(FrameStream, impl Future<Output = ()> + Send + use<>), Status> {
         let name = self.certified_name(caller)?;
         let hello = Hello::decode(hello?).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (near, far) = FrameStream::pair_for(hello.kind);
-        let serving = self.member.accept(hello, name.as_deref(), near);
-        Ok((far, serving.map_err(|refusal| to_status(&refusal))?))
+        let serving = self
+            .member
+            .accept(hello.clone(), name.as_deref(), near)
+            .map_err(|refusal| to_status(&refusal))?;
+        // A probe is accepted from every server, also of another ensemble.
+        if let Some(source) = caller.source.filter(|_| hello.kind != StreamKind::Probe) {
+            self.learn(&hello.from_name, metadata, source);
+        }
+        Ok((far, serving))
+    }
+
+    /// Records the source of an accepted stream, if its sender is configured at an address of the member `name`.
+    fn learn(&self, name: &str, metadata: &MetadataMap, source: SocketAddr) {
+        let Some(address) = location::of_caller(metadata, source) else { return };
+        let (membership, addresses) = (self.member.parts.core.membership(), &self.member.parts.addresses);
+        let nodes = membership.nodes().filter(|(_, node)| node.name == name);
+        if nodes.flat_map(|(_, node)| addresses.places(node)).any(|place| place.address == address) {
+            addresses.learn(address, source);
+        }
     }
 
     /// Completes when the certificate with which a stream was opened is no longer accepted.
@@ -163,7 +219,7 @@ impl Service {
     {
         let caller = connection.connect_info();
         let (mut direct, hello) = Direct::accept(connection).await?;
-        let (far, serving) = match self.accept(Ok(hello), &caller) {
+        let (far, serving) = match self.accept(Ok(hello), &caller, &MetadataMap::new()) {
             Ok(accepted) => accepted,
             Err(refusal) => return direct.answer(Some(&refusal)).await,
         };
@@ -193,7 +249,7 @@ impl Peer for Service {
         let caller = request.extensions().get::<PeerInfo>().cloned().unwrap_or_default();
         let hello = request.metadata().get_bin(HELLO).and_then(|value| value.to_bytes().ok());
         let hello = hello.ok_or_else(|| Status::invalid_argument("the stream has no hello"));
-        let (far, serving) = self.accept(hello, &caller)?;
+        let (far, serving) = self.accept(hello, &caller, request.metadata())?;
         let FrameStream { outgoing: received, incoming: sending } = far;
         let refused = self.clone().refused(caller);
         tokio::spawn(async move {
@@ -203,7 +259,11 @@ impl Peer for Service {
             }
         });
         tokio::spawn(serving);
-        Ok(Response::new(ReceiverStream::new(sending).map(|data| Ok(Frame { data })).boxed()))
+        let mut response = Response::new(ReceiverStream::new(sending).map(|data| Ok(Frame { data })).boxed());
+        if let Some(location) = self.member.parts.addresses.location() {
+            location.add_to_answer(response.metadata_mut());
+        }
+        Ok(response)
     }
 
     async fn accepts_frames(&self, _: Request<Nothing>) -> Result<Response<Nothing>, Status> {

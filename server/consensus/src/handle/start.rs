@@ -207,6 +207,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
     let core = Arc::new(Core::new(raft, member, replica, proposals, followers, setup.clock, options));
+    if let Some(membership) = core.query(|state| state.membership_state.effective().clone()).await {
+        addresses.start_from(&membership, origin.member, core.options.settings);
+    }
     // Raft owns the network, so a strong reference would keep the core alive forever.
     let weak = Arc::downgrade(&core);
     confirm.get_or_init(|| {

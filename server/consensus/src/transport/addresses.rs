@@ -5,13 +5,16 @@
 //! there is one, identify the server that answers. If it is not the wanted member, the stream is refused and
 //! the other address is tried.
 //!
+//! If the file shares no address with the disk at the start, the whole ensemble has moved, or the disk is a copy. The
+//! original may still run, and would accept the copy's ids. So the addresses on the disk are then never contacted.
+//!
 //! Without a file, as under an operator, members have only the replicated address.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::marker::PhantomData;
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -19,10 +22,12 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
-use zke_tree::MemberId;
+use zke_net::dial::more_telling;
+use zke_tree::{MemberId, Settings};
 use zke_wire::{Address, Host, Server};
 
 use crate::options::Configured;
+use crate::transport::grpc::Location;
 use crate::transport::peer::{FrameStream, Hello, Transport, closed};
 use crate::types::{PeerNode, RaftStoredMembership};
 
@@ -43,19 +48,35 @@ struct AddressBook {
     of_file: BTreeMap<String, String>,
     /// The last address at which each member answered.
     reached: Mutex<BTreeMap<String, String>>,
+    /// The members on the disk at the start, if the file places all of them elsewhere.
+    former: OnceLock<Vec<PeerNode>>,
 }
 
 impl AddressBook {
     fn new(servers: &[Server]) -> AddressBook {
         let of_file = servers.iter().map(PeerNode::of).map(|node| (node.name, node.address)).collect();
-        AddressBook { of_file, reached: Mutex::default() }
+        AddressBook { of_file, ..AddressBook::default() }
+    }
+
+    /// Whether the file places `node` elsewhere. `None` if it has no such line, or one of the addresses is a wildcard.
+    fn has_moved(&self, node: &PeerNode) -> Option<bool> {
+        let parse = |address: &str| {
+            let Address { host, port } = Address::parse(address)?;
+            (!host.is_unspecified()).then(|| (host.without_zone(), port))
+        };
+        Some(parse(self.of_file.get(&node.name)?)? != parse(&node.address)?)
+    }
+
+    fn is_former(&self, place: &PeerNode) -> bool {
+        self.former.get().is_some_and(|former| former.contains(place))
     }
 
     /// The addresses to try, in this order: one or two.
     fn places(&self, to: &PeerNode) -> Vec<PeerNode> {
         let of_file = self.of_file.get(&to.name).filter(|address| **address != to.address);
+        let replicated = (!self.is_former(to)).then_some(&to.address);
         let mut places: Vec<&String> =
-            of_file.into_iter().chain([&to.address]).filter(|address| !is_unspecified(address)).collect();
+            of_file.into_iter().chain(replicated).filter(|address| !is_unspecified(address)).collect();
         if let Some(last) = self.reached.lock().get(&to.name) {
             places.sort_by_key(|address| *address != last);
         }
@@ -83,8 +104,29 @@ impl<R> Addresses<R> {
         Addresses { transport, book: Arc::new(book), runtime: PhantomData }
     }
 
-    /// Whether this server last answered at its address in the file.
+    /// Compares the file with the membership on the disk. Call this once, before the first stream is opened.
+    pub fn start_from(&self, membership: &RaftStoredMembership, own: MemberId, settings: Settings) {
+        let Some(own) = membership.get_node(&own.0) else { return };
+        // If the own line is a wildcard, the file may only be older than a `reconfig` of the other servers.
+        if settings.reconfig_enabled && self.book.has_moved(own).is_none() {
+            return;
+        }
+        let nodes: Vec<PeerNode> = membership.nodes().map(|(_, node)| node.clone()).collect();
+        let moved: Vec<bool> = nodes.iter().filter_map(|node| self.book.has_moved(node)).collect();
+        if nodes.len() > 1 && !moved.is_empty() && !moved.contains(&false) {
+            tracing::info!(
+                "all server.N lines have other addresses than this disk has recorded: using only those of the file"
+            );
+            self.book.former.get_or_init(|| nodes);
+        }
+    }
+
+    /// Whether this server last answered at its address in the file. After a move of all servers, absent ones count too:
+    /// if only some addresses were replaced, the next start would not recognize the others as former ones.
     pub fn answered_at_file_address(&self, name: &str) -> bool {
+        if self.book.former.get().is_some() && !self.book.reached.lock().contains_key(name) {
+            return true;
+        }
         self.book.reached.lock().get(name).is_some_and(|address| self.book.of_file.get(name) == Some(address))
     }
 
@@ -95,6 +137,13 @@ impl<R> Addresses<R> {
 
     /// Opens a stream to this address only.
     pub fn open_at(&self, place: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
+        if self.book.is_former(&place) {
+            let why = format!(
+                "all servers have moved, but the file has no address of {}: add its line",
+                place.name
+            );
+            return Box::pin(std::future::ready(Err(io::Error::other(why))));
+        }
         self.transport.open(place, hello)
     }
 }
@@ -119,8 +168,8 @@ impl<R: AsyncRuntime> Addresses<R> {
 impl<R: AsyncRuntime> Transport for Addresses<R> {
     fn open(&self, to: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
         let mut places = self.book.places(&to);
-        if places.len() == 1 && self.book.of_file.is_empty() {
-            return self.transport.open(places.remove(0), hello);
+        if places.len() == 1 && (self.book.of_file.is_empty() || self.book.is_former(&places[0])) {
+            return self.open_at(places.remove(0), hello);
         }
         let (transport, book) = (self.transport.clone(), self.book.clone());
         Box::pin(async move {
@@ -144,11 +193,7 @@ impl<R: AsyncRuntime> Transport for Addresses<R> {
                         }
                         return Ok(stream);
                     }
-                    // A member's refusal is more useful than a connection error.
-                    Err(error) if failure.is_none() || error.kind() == io::ErrorKind::PermissionDenied => {
-                        failure = Some(error);
-                    }
-                    Err(_) => {}
+                    Err(error) => failure = Some(more_telling(failure, error)),
                 }
             }
             Err(failure.unwrap_or_else(closed))
@@ -157,6 +202,14 @@ impl<R: AsyncRuntime> Transport for Addresses<R> {
 
     fn is_member_at(&self, address: IpAddr) -> bool {
         self.transport.is_member_at(address)
+    }
+
+    fn location(&self) -> Option<&Location> {
+        self.transport.location()
+    }
+
+    fn learn(&self, address: &str, source: SocketAddr) {
+        self.transport.learn(address, source);
     }
 }
 

@@ -2,6 +2,7 @@
 //! HTTP/2 ([`crate::transport::direct`]), unless the other member has an earlier release.
 
 mod credentials;
+pub(crate) mod location;
 mod transport;
 
 use std::io;
@@ -13,6 +14,7 @@ use tonic::{Code, Status, Streaming};
 use zke_net::incoming::CallerCheck;
 
 pub use credentials::{Credentials, PemFiles};
+pub use location::Location;
 pub use transport::{GrpcTransport, SharedTransport};
 
 use crate::transport::peer::Refusal;

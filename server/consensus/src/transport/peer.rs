@@ -4,7 +4,7 @@
 //! network of the tests. All communication between members uses it.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -15,6 +15,7 @@ pub use zke_admin::roles::StreamKind;
 use zke_storage::StorageError;
 use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, OLDEST_APPLY_LEVEL, Origin};
 
+use crate::transport::grpc::Location;
 use crate::types::PeerNode;
 use crate::types::codec::{DecodeError, Decoder, put_blob, put_ensemble};
 
@@ -199,6 +200,8 @@ pub(crate) fn closed() -> io::Error {
 pub trait Transport: Send + Sync + 'static {
     /// Opens a stream and sends the hello. If the other member has a certificate, it must contain the name
     /// `to.name`. A member that refuses the hello closes the stream.
+    ///
+    /// The error has the kind `ConnectionRefused` if, and only if, every address that was tried has refused the connection.
     fn open(&self, to: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>>;
 
     /// Announces all other members, so that their names can be resolved before a stream is needed. Called regularly.
@@ -209,6 +212,14 @@ pub trait Transport: Send + Sync + 'static {
     fn is_member_at(&self, _address: IpAddr) -> bool {
         false
     }
+
+    /// Where this process serves the other members, if it has a port for them.
+    fn location(&self) -> Option<&Location> {
+        None
+    }
+
+    /// Records that the member that is configured at `address` has connected from `source`. Never blocks.
+    fn learn(&self, _address: &str, _source: SocketAddr) {}
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Addresses as people write them into the configuration files of servers, and change them there.
 
+mod names;
+
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -16,6 +18,7 @@ use zke_kit::wait::{wait_for, wait_until};
 use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
+use crate::members::LIMIT;
 
 #[test]
 fn moved_servers_reconnect_using_their_config_files_and_extra_lines_are_only_logged() {
@@ -55,6 +58,36 @@ fn moved_servers_reconnect_using_their_config_files_and_extra_lines_are_only_log
     assert!(!configuration.contains("server.9"), "{configuration}");
 }
 
+/// The directories could be copies, whose originals still run at the recorded addresses.
+#[test]
+fn servers_whose_lines_have_all_changed_never_contact_their_former_addresses() {
+    let mut members = Members::start();
+    members.iter_mut().for_each(|server| server.kill().unwrap());
+    let peers: Vec<String> = (0..3).map(|member| members.peer(member).address).collect();
+    let originals: Vec<_> = peers.iter().map(|peer| TcpListener::bind(peer).unwrap()).collect();
+    for (peer, port) in peers.iter().zip(free_ports(3).unwrap()) {
+        let moved = |text: String| text.replace(peer, &format!("127.0.0.1:{port}"));
+        members.iter().for_each(|server| server.edit(moved).unwrap());
+    }
+    let expect_no_contact = || {
+        for original in &originals {
+            original.set_nonblocking(true).unwrap();
+            assert!(original.accept().is_err(), "{original:?} was contacted");
+        }
+    };
+    // The third server stays absent, so its address in the file never answers.
+    (0..2).for_each(|member| members[member].launch().unwrap());
+    members[0].wait_serving().unwrap();
+    expect_no_contact();
+    let (mut client, _) = Raw::connect(members.client(0));
+    wait_until("no former address is left for the next start", LIMIT, || {
+        let configuration = raw::data_of(client.call(raw::get("/zookeeper/config"))).0;
+        !peers.iter().any(|peer| configuration.contains(peer))
+    })
+    .unwrap();
+    expect_no_contact();
+}
+
 const ISOLATED: &str = "ZKE_TEST_IS_ISOLATED";
 
 /// Three machines, each in its own network namespace. In each file, the own line is `0.0.0.0`, as Docker's images write
@@ -80,6 +113,31 @@ fn machines_found_an_ensemble_without_one_of_them_and_keep_it_when_all_move() {
         let (mut client, _) = Raw::connect(server.address);
         assert_eq!(raw::data_of(client.call(raw::get("/kept"))).0, "data");
     }
+}
+
+/// An observer requests no votes, so only its introduction shows the others where it is.
+#[test]
+#[ignore = "makes network namespaces, as root: cargo xtask test --all"]
+fn a_moved_observer_serves_although_its_name_still_has_the_old_address() {
+    if std::env::var_os(ISOLATED).is_none() {
+        return isolate();
+    }
+    let mut machines = Machines::build();
+    fs::write("/run/hosts", "192.0.2.1 m1\n192.0.2.2 m2\n192.0.2.3 m3\n").unwrap();
+    Program::new("mount").args(["--bind", "/run/hosts", "/etc/hosts"]).run().unwrap();
+    let lines = "sslQuorum=false\nquorumListenOnAllIPs=true\nserver.1=m1:2888:3888\nserver.2=m2:2888:3888\n\
+                 server.3=m3:2888:3888:observer";
+    machines.ensemble.iter().for_each(|server| server.configure(lines).unwrap());
+    machines.ensemble.start_all().unwrap();
+
+    machines.ensemble[2].kill().unwrap();
+    ip("-n m3 addr flush dev eth0");
+    ip("-n m3 addr add 192.0.2.13/24 dev eth0");
+    machines.ensemble[2].address = address(10, 3);
+    Raw::connect(machines.ensemble[0].address).0.call(raw::create("/missed", "data", 0)).unwrap();
+    machines.ensemble[2].start().unwrap();
+    let (mut client, _) = Raw::connect(machines.ensemble[2].address);
+    assert_eq!(raw::data_of(client.call(raw::get("/missed"))).0, "data");
 }
 
 /// Runs this test again in its own namespaces, so that everything it creates is removed when it ends.

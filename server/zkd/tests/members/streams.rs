@@ -1,6 +1,14 @@
 //! The protocol between members, as a caller sees it.
 
+use std::io::ErrorKind;
+use std::time::Duration;
+
 use bytes::Bytes;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use zke_consensus::PeerNode;
 use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
 use zke_consensus::transport::peer::{Hello, StreamKind, Transport as _};
 use zke_tree::MemberId;
@@ -37,4 +45,55 @@ fn no_answer_of_a_stream_with_one_request_is_lost() {
         }
         assert_eq!(lost, 0, "answers of {CALLS} were lost");
     });
+}
+
+#[tokio::test]
+async fn only_a_closed_port_counts_as_a_refused_connection() {
+    let mut members = Members::start();
+    let (transport, peer) = (SharedTransport(GrpcTransport::new(Security::Plain)), members.peer(1));
+    transport.open(peer.clone(), probe()).await.unwrap();
+    members[1].kill().unwrap();
+    let failure =
+        async |kind| transport.open(peer.clone(), Hello { kind, ..probe() }).await.err().unwrap().kind();
+    for kind in StreamKind::ALL {
+        assert_eq!(failure(kind).await, ErrorKind::ConnectionRefused, "{kind:?}");
+    }
+    let proxy = TcpListener::bind(&peer.address).await.unwrap();
+    tokio::spawn(async move { while proxy.accept().await.is_ok() {} });
+    for kind in StreamKind::ALL {
+        assert_ne!(failure(kind).await, ErrorKind::ConnectionRefused, "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_stream_does_not_wait_for_a_silent_connection() {
+    let members = Members::start();
+    let (proxy, address) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), members.peer(1).address);
+    let peer = PeerNode { address: proxy.local_addr().unwrap().to_string(), ..members.peer(1) };
+    // Each change silences the connections that exist at that time, as TCP's backoff does after lost packets.
+    let silence = watch::Sender::new(());
+    let changes = silence.clone();
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = proxy.accept().await {
+            let (mut far, mut silenced) = (TcpStream::connect(&address).await.unwrap(), changes.subscribe());
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = silenced.changed() => std::future::pending().await,
+                    _ = copy_bidirectional(&mut near, &mut far) => {}
+                }
+            });
+        }
+    });
+    let transport = SharedTransport(GrpcTransport::new(Security::Plain));
+    transport.open(peer.clone(), probe()).await.unwrap();
+    // The keepalive of HTTP/2 needs five seconds.
+    let limit = Duration::from_secs(3);
+    for patience in [limit, Duration::from_millis(200)] {
+        silence.send_replace(());
+        let repeat = async {
+            while !matches!(timeout(patience, transport.open(peer.clone(), probe())).await, Ok(Ok(_))) {}
+        };
+        assert!(timeout(limit, repeat).await.is_ok(), "with attempts of {patience:?}");
+    }
 }

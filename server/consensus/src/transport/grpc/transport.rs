@@ -1,28 +1,33 @@
 //! Opens streams to other members.
 //!
-//! For every new connection, the address is resolved and the certificates are read again, because pods change
-//! their addresses and certificates are renewed while the process runs. A failed connection is dropped, so
-//! the next stream opens a new one. While DNS fails, the last address is used: see [`zke_net::resolver`].
+//! A stream is opened at the first IP address of the member that accepts it: see [`zke_net::resolver`]. For every new
+//! connection, the certificates are read again, because they are renewed while the process runs. A kept connection that
+//! fails or is silent is replaced, so a connection error always describes a new one.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::abortable;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
-use zke_net::dial::{connect_plain, dial_plain};
-use zke_net::resolver::Resolver;
+use zke_net::dial::{REDIAL_INTERVAL, channel_on, connect_socket};
+use zke_net::resolver::{Answer, Resolver};
 use zke_net::tls::Target;
 
 use super::credentials::PublicFiles;
+use super::location::{self, Location};
 use super::v1::peer_client::PeerClient;
 use super::v1::{Frame, Nothing};
 use super::{FRAME_BYTES_MAX, HELLO, Security, from_status, pump};
@@ -34,19 +39,29 @@ use crate::types::PeerNode;
 pub struct GrpcTransport {
     security: Security,
     resolver: Arc<Resolver>,
-    channels: Mutex<HashMap<(PeerNode, Lane), KeptChannel>>,
-    /// The members that were seen to accept streams without HTTP/2.
-    direct: Mutex<HashSet<PeerNode>>,
+    location: Option<Location>,
+    channels: Mutex<HashMap<Route, Arc<KeptChannel>>>,
+    /// The members that were seen to accept streams without HTTP/2, and where.
+    direct: Mutex<HashMap<PeerNode, SocketAddr>>,
 }
 
-#[derive(Clone)]
+/// The destination and purpose of a connection.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Route {
+    to: PeerNode,
+    socket: SocketAddr,
+    lane: Lane,
+}
+
 struct KeptChannel {
     channel: Channel,
-    /// The IP addresses of the member before the channel was opened.
-    sockets: Vec<SocketAddr>,
-    /// This member's CA and certificate, read before the channel was opened; `None` without TLS. The channel reconnects
-    /// with the same files, so it is replaced when they change.
+    /// This member's end of the connection.
+    source: SocketAddr,
+    /// This member's CA and certificate, read before the channel was opened; `None` without TLS. The channel is replaced
+    /// when they change.
     files: Option<PublicFiles>,
+    /// The start of the first call after the last answer. It outlasts callers with a short time limit.
+    silent_since: Mutex<Option<Instant>>,
 }
 
 /// The purpose of a connection. Urgent messages have their own connection, so that large messages do not delay them.
@@ -77,8 +92,14 @@ impl Lane {
 
 impl GrpcTransport {
     pub fn new(security: Security) -> Arc<GrpcTransport> {
+        GrpcTransport::at(None, security)
+    }
+
+    /// Creates a transport that tells the other members where this one is.
+    pub fn at(location: Option<Location>, security: Security) -> Arc<GrpcTransport> {
         Arc::new(GrpcTransport {
             security,
+            location,
             resolver: Arc::default(),
             channels: Mutex::default(),
             direct: Mutex::default(),
@@ -89,17 +110,20 @@ impl GrpcTransport {
         self.resolver.clone()
     }
 
-    /// Returns the connection of a lane, unless our certificates have changed or the member has moved: another server
-    /// may answer at its old address.
-    fn known(&self, key: &(PeerNode, Lane)) -> Option<KeptChannel> {
-        let kept = self.channels.lock().get(key).cloned()?;
-        if self.public_files().is_ok_and(|files| files != kept.files) {
-            self.channels.lock().remove(key);
+    /// Returns the connection of a route, unless it is silent or our certificates have changed.
+    fn known(&self, route: &Route) -> Option<Arc<KeptChannel>> {
+        let kept = self.channels.lock().get(route).cloned()?;
+        let is_silent = kept.silent_since.lock().is_some_and(|since| since.elapsed() >= REDIAL_INTERVAL);
+        if is_silent || self.public_files().is_ok_and(|files| files != kept.files) {
+            self.forget(&kept);
             return None;
         }
-        self.resolver.refresh(&key.0.address);
-        let is_there = self.resolver.last(&key.0.address).iter().all(|socket| kept.sockets.contains(socket));
-        is_there.then_some(kept)
+        Some(kept)
+    }
+
+    /// Stops using a connection for new streams. Its open streams continue.
+    fn forget(&self, kept: &Arc<KeptChannel>) {
+        self.channels.lock().retain(|_, other| !Arc::ptr_eq(other, kept));
     }
 
     /// The current files, or `None` without [`Credentials`].
@@ -119,76 +143,166 @@ impl GrpcTransport {
                     .map_err(io::Error::other)?
             }
         };
-        Ok(Some(target.resolved_by(self.resolver.clone())))
+        Ok(Some(target))
     }
 
-    async fn dial(&self, to: &PeerNode) -> io::Result<Channel> {
-        let target = self.target(to)?;
-        let connected = match target {
-            Some(target) => target.connect().await,
-            None => connect_plain(&to.address, self.resolver.clone()).await,
+    /// Opens and keeps a connection. Drops those to former IP addresses of the member.
+    async fn dial(&self, route: &Route) -> io::Result<Arc<KeptChannel>> {
+        let (files, target) = (self.public_files()?, self.target(&route.to)?);
+        let tcp = connect_socket(route.socket).await?;
+        let source = tcp.local_addr()?;
+        let channel = match target {
+            Some(target) => channel_on(target.secure(tcp).await?).await?,
+            None => channel_on(tcp).await?,
         };
-        connected.map_err(io::Error::other)
+        let kept = Arc::new(KeptChannel { channel, source, files, silent_since: Mutex::default() });
+        let sockets = self.resolver.last(&route.to.address);
+        let mut channels = self.channels.lock();
+        channels.retain(|other, _| {
+            other.to != route.to || other.socket == route.socket || sockets.contains(&other.socket)
+        });
+        channels.insert(route.clone(), kept.clone());
+        Ok(kept)
     }
 
-    async fn open_on(&self, kept: KeptChannel, hello: &Hello) -> io::Result<FrameStream> {
+    /// Makes a call on the kept connection of a route. Repeats it on a new one if that connection fails or is silent.
+    async fn call<T, F>(&self, route: &Route, call: impl Fn(Arc<KeptChannel>) -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        let Some(kept) = self.known(route) else { return self.call_on(self.dial(route).await?, &call).await };
+        let mut first = pin!(self.call_on(kept.clone(), &call));
+        let again = async {
+            self.forget(&kept);
+            let next = match self.known(route) {
+                Some(next) => next,
+                None => self.dial(route).await?,
+            };
+            self.call_on(next, &call).await
+        };
+        match timeout(REDIAL_INTERVAL, &mut first).await {
+            Ok(result) if is_answer(&result) => result,
+            Ok(_) => again.await,
+            Err(_) => tokio::select! {
+                biased;
+                Ok(answer) = first => Ok(answer),
+                result = again => result,
+            },
+        }
+    }
+
+    async fn call_on<T, F>(
+        &self,
+        kept: Arc<KeptChannel>,
+        call: &impl Fn(Arc<KeptChannel>) -> F,
+    ) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        kept.silent_since.lock().get_or_insert_with(Instant::now);
+        let result = call(kept.clone()).await;
+        if is_answer(&result) {
+            *kept.silent_since.lock() = None;
+        } else {
+            self.forget(&kept);
+        }
+        result
+    }
+
+    /// Opens a stream at one IP address. The attempts for one stream share `turn`.
+    async fn open_at(
+        &self,
+        to: &PeerNode,
+        socket: SocketAddr,
+        hello: &Hello,
+        turn: &Semaphore,
+    ) -> io::Result<Answer<FrameStream>> {
+        let route = |lane| Route { to: to.clone(), socket, lane };
+        if direct::is_direct(hello.kind) && self.accepts_frames(&route(Lane::Control)).await? {
+            let opened = self.open_direct(to, socket, hello, turn).await;
+            if !is_answer(&opened) {
+                // The member may have restarted with an earlier release.
+                self.direct.lock().remove(to);
+            }
+            return opened.map(Answer::Proven);
+        }
+        self.call(&route(Lane::of(hello.kind)), |kept| self.open_on(kept, to, hello)).await
+    }
+
+    async fn open_on(
+        &self,
+        kept: Arc<KeptChannel>,
+        to: &PeerNode,
+        hello: &Hello,
+    ) -> io::Result<Answer<FrameStream>> {
         let (near, far) = FrameStream::pair_for(hello.kind);
         let FrameStream { outgoing: received, incoming: sending } = far;
         let (frames, sent) = abortable(ReceiverStream::new(sending).map(|data| Frame { data }));
         let mut request = Request::new(frames);
         request.metadata_mut().insert_bin(HELLO, MetadataValue::from_bytes(&hello.encode()));
-        let mut client = PeerClient::new(kept.channel).max_decoding_message_size(FRAME_BYTES_MAX);
-        let answers = client.open(request).await.map_err(from_status)?.into_inner();
-        let revoked = revoked(self.security.clone(), kept.files);
+        if let Some(location) = &self.location {
+            location.add_to_call(request.metadata_mut(), kept.source);
+        }
+        let mut client = PeerClient::new(kept.channel.clone()).max_decoding_message_size(FRAME_BYTES_MAX);
+        let (metadata, answers, _) = client.open(request).await.map_err(from_status)?.into_parts();
+        let revoked = revoked(self.security.clone(), kept.files.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = pump(answers, received) => {}
                 () = revoked => sent.abort(),
             }
         });
-        Ok(near)
-    }
-
-    /// Returns the connection of a lane, and opens it if there is none.
-    async fn channel(&self, key: &(PeerNode, Lane)) -> io::Result<KeptChannel> {
-        if let Some(kept) = self.known(key) {
-            return Ok(kept);
-        }
-        let (sockets, files) = (self.resolver.last(&key.0.address), self.public_files()?);
-        let kept = KeptChannel { channel: self.dial(&key.0).await?, sockets, files };
-        self.channels.lock().insert(key.clone(), kept.clone());
-        Ok(kept)
+        Ok(match hello.to {
+            Some(_) => Answer::Proven(near),
+            // Every server accepts a probe.
+            None if location::differs(&metadata, to) => Answer::Doubtful(near),
+            None => Answer::Plausible(near),
+        })
     }
 
     /// Whether the other member accepts streams without HTTP/2.
-    async fn accepts_frames(&self, to: &PeerNode) -> io::Result<bool> {
-        if self.direct.lock().contains(to) {
+    async fn accepts_frames(&self, route: &Route) -> io::Result<bool> {
+        if self.direct.lock().get(&route.to) == Some(&route.socket) {
             return Ok(true);
         }
-        let key = (to.clone(), Lane::Control);
-        match PeerClient::new(self.channel(&key).await?.channel).accepts_frames(Nothing {}).await {
-            Ok(_) => {
-                self.direct.lock().insert(to.clone());
-                Ok(true)
+        let ask = |kept: Arc<KeptChannel>| async move {
+            match PeerClient::new(kept.channel.clone()).accepts_frames(Nothing {}).await {
+                Ok(_) => Ok(true),
+                Err(status) if status.code() == Code::Unimplemented => Ok(false),
+                Err(status) => Err(from_status(status)),
             }
-            Err(status) if status.code() == Code::Unimplemented => Ok(false),
-            Err(status) => {
-                self.channels.lock().remove(&key);
-                Err(from_status(status))
-            }
+        };
+        let accepts = self.call(route, ask).await?;
+        if accepts {
+            self.direct.lock().insert(route.to.clone(), route.socket);
         }
+        Ok(accepts)
     }
 
     /// Opens a stream on a connection of its own.
-    async fn open_direct(&self, to: &PeerNode, hello: &Hello) -> io::Result<FrameStream> {
+    async fn open_direct(
+        &self,
+        to: &PeerNode,
+        socket: SocketAddr,
+        hello: &Hello,
+        turn: &Semaphore,
+    ) -> io::Result<FrameStream> {
         let revoked = revoked(self.security.clone(), self.public_files()?);
-        if let Some(target) = self.target(to)? {
-            return greet_with_tls(target, hello, revoked).await;
-        }
-        let tcp = dial_plain(&to.address, &self.resolver).await?;
+        let target = self.target(to)?;
+        let tcp = connect_socket(socket).await?;
         direct::probe_when_idle(&tcp)?;
-        greet(tcp, hello, revoked).await
+        // Two addresses can lead to the same leader, where a second link would replace the first.
+        let _turn = timeout(REDIAL_INTERVAL, turn.acquire()).await;
+        match target {
+            Some(target) => greet(target.secure(tcp).await?, hello, revoked).await,
+            None => greet(tcp, hello, revoked).await,
+        }
     }
+}
+
+/// Whether the other member has accepted or refused a call, which shows that the connection works.
+fn is_answer<T>(result: &io::Result<T>) -> bool {
+    result.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// Completes when an outgoing stream that was opened with these files must be closed. The certificate of the other
@@ -199,16 +313,6 @@ async fn revoked(security: Security, files: Option<PublicFiles>) {
         _ => std::future::pending().await,
     }
     tracing::info!("closing a stream to a member: it was opened before certificates were revoked");
-}
-
-async fn greet_with_tls(
-    target: Target,
-    hello: &Hello,
-    revoked: impl Future<Output = ()> + Send + 'static,
-) -> io::Result<FrameStream> {
-    let tls = target.dial().await?;
-    direct::probe_when_idle(tls.get_ref().0)?;
-    greet(tls, hello, revoked).await
 }
 
 async fn greet<S>(
@@ -240,22 +344,10 @@ impl Transport for SharedTransport {
     fn open(&self, to: PeerNode, hello: Hello) -> BoxFuture<'static, io::Result<FrameStream>> {
         let transport = self.0.clone();
         Box::pin(async move {
-            if direct::is_direct(hello.kind) && transport.accepts_frames(&to).await? {
-                let opened = transport.open_direct(&to, &hello).await;
-                if opened.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::PermissionDenied) {
-                    // The member may have restarted with an earlier release.
-                    transport.direct.lock().remove(&to);
-                }
-                return opened;
-            }
-            let key = (to, Lane::of(hello.kind));
-            let kept = transport.channel(&key).await?;
-            let opened = transport.open_on(kept, &hello).await;
-            // Keep the connection if the member refuses the stream, and drop it after any other error.
-            if opened.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::PermissionDenied) {
-                transport.channels.lock().remove(&key);
-            }
-            opened
+            let turn = Semaphore::new(1);
+            // The box keeps the handshakes' large state off the stack.
+            let attempt = |socket| Box::pin(transport.open_at(&to, socket, &hello, &turn));
+            transport.resolver.reach(&to.address, attempt).await
         })
     }
 
@@ -265,6 +357,14 @@ impl Transport for SharedTransport {
 
     fn is_member_at(&self, address: IpAddr) -> bool {
         self.0.resolver.knows(address)
+    }
+
+    fn location(&self) -> Option<&Location> {
+        self.0.location.as_ref()
+    }
+
+    fn learn(&self, address: &str, source: SocketAddr) {
+        self.0.resolver.learn(address, source);
     }
 }
 
