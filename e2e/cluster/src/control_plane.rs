@@ -26,7 +26,7 @@ pub(crate) fn configure(local: &Path) -> Result<()> {
 }
 
 /// The DNS configuration. It resolves only names of the cluster. For all others, pods get a
-/// negative reply at once.
+/// negative reply at once. As in real clusters, an answer can be 30 s old, also one that says that a name does not exist.
 fn corefile() -> String {
     format!(
         "cluster.local in-addr.arpa ip6.arpa {{
@@ -35,8 +35,9 @@ fn corefile() -> String {
     ready {CONTROL_PLANE}:8181
     kubernetes cluster.local in-addr.arpa ip6.arpa {{
         kubeconfig {LOCAL}/{ADMIN_KUBECONFIG}
-        ttl 1
+        ttl 30
     }}
+    cache 30
 }}
 "
     )
