@@ -82,16 +82,13 @@ struct Victim<'a> {
     pod: &'a Pod,
     member_id: MemberId,
     works: bool,
+    /// Whether the pod is of no use. A stall, a missed answer or one restart of the process does not make it so.
+    is_broken: bool,
 }
 
 impl Victim<'_> {
     fn resize(&self) -> Resize {
-        if self.works && self.pod.resize != Resize::Failed { self.pod.resize } else { Resize::Impossible }
-    }
-
-    /// Whether the pod is of no use. One missed answer or one restart of the process does not make it so.
-    fn is_broken(&self, observed: &Observed) -> bool {
-        !self.works && (self.pod.state == PodState::Down || observed.late.contains(&self.ordinal))
+        if self.is_broken || self.pod.resize == Resize::Failed { Resize::Impossible } else { self.pod.resize }
     }
 
     /// Whether the pod stays as it is, because Kubernetes refuses new ones.
@@ -100,9 +97,7 @@ impl Victim<'_> {
             None => false,
             // A pod that already has the template of the spec is not changed back.
             Some(Refusal::NewTemplate) => self.works || !observed.late.contains(&self.ordinal),
-            Some(Refusal::PresentTemplate) => {
-                !self.is_broken(observed) && self.resize() == Resize::Impossible
-            }
+            Some(Refusal::PresentTemplate) => !self.is_broken && self.resize() == Resize::Impossible,
         }
     }
 
@@ -112,7 +107,7 @@ impl Victim<'_> {
         let is_updated = |ordinal: &u32| {
             observed.pods.get(ordinal).is_some_and(|pod| pod.revision == observed.update_revision)
         };
-        let could_fill = !self.is_broken(observed)
+        let could_fill = !self.is_broken
             && !observed.full_memory.contains(&self.ordinal)
             && matches!(self.resize(), Resize::Impossible | Resize::Possible);
         observed.full_memory.iter().copied().find(is_updated).filter(|_| could_fill)
@@ -121,7 +116,7 @@ impl Victim<'_> {
     /// Returns the reason why this restart must wait. Only restarts of healthy members wait, and never after a failed
     /// update.
     fn hold(&self, observed: &Observed, desired: &Desired) -> Option<Hold> {
-        let may_wait = !self.is_broken(observed) && self.resize() == Resize::Impossible && !observed.put_back;
+        let may_wait = !self.is_broken && self.resize() == Resize::Impossible && !observed.put_back;
         let of_spec = desired.hold.filter(|_| !self.pod.restart_asked);
         of_spec.or((!desired.has_update_slot).then_some(Hold::OtherUpdates)).filter(|_| may_wait)
     }
@@ -169,7 +164,9 @@ fn victims<'a>(observed: &'a Observed, leader: &'a Leader) -> impl Iterator<Item
         .filter(|(ordinal, pod)| pod.state != PodState::Leaving && !observed.nodes.contains_key(ordinal));
     pods.filter_map(|(ordinal, pod)| {
         let member_id = leader.member_at(ordinal).filter(|id| leader.is_voter(*id))?;
-        Some(Victim { ordinal, pod, member_id, works: observed.works(leader, ordinal) })
+        let works = observed.works(leader, ordinal);
+        let is_broken = !works && (pod.state == PodState::Down || observed.late.contains(&ordinal));
+        Some(Victim { ordinal, pod, member_id, works, is_broken })
     })
 }
 

@@ -1,8 +1,10 @@
 //! Tests for replacing pods after a change of the template.
 
+use std::time::Duration;
+
 use zke_plan::{
     Budget, Decision, Disk, DiskState, Hold, MemberId, Operation, OperationKind, PodState, Reason, Removal,
-    RemovalBy, Resize, Step, plan,
+    RemovalBy, ReplacePolicy, Resize, Step, plan,
 };
 
 use crate::decisions::situation::{NEW, OLD, Situation, disk, member_id, operation, pod, revision};
@@ -487,10 +489,46 @@ fn a_resized_member_must_stay_ready_before_the_next_one_is_resized() {
             s.observed.disks.remove(&2);
         })
     };
-    killed(PodState::Running).waits(Reason::Renewing { ordinal: 2 });
+    killed(PodState::Running).waits(Reason::Resizing { ordinal: 2 });
     // The member gets a new pod. If that fails too, the template is rolled back as in any other update.
     killed(PodState::Down).acts(delete(2));
     killed(PodState::Running).with(|s| s.observed.late = [2].into()).acts(delete(2));
+}
+
+#[test]
+fn a_stall_does_not_turn_a_resize_into_a_restart() {
+    let stalled = |resize| {
+        updating(3, [2]).with(|s| {
+            s.observed.pods.entry(2).and_modify(|pod| (pod.resize, pod.state) = (resize, PodState::Running));
+            s.observed.disks.remove(&2);
+        })
+    };
+    stalled(Resize::Harmless).acts(Step::ResizePod { ordinal: 2, uid: format!("{OLD}-2") });
+    stalled(Resize::Possible).waits(Reason::Renewing { ordinal: 2 });
+    stalled(Resize::Pending).waits(Reason::Resizing { ordinal: 2 });
+    stalled(Resize::Applied).waits(Reason::Resizing { ordinal: 2 });
+}
+
+#[test]
+fn no_stall_restarts_or_replaces_a_member_even_if_an_update_is_held() {
+    for (old, stalled) in [(0..0, 2..3), (0..0, 1..3), (0..0, 0..3), (0..3, 2..3), (0..3, 1..3), (0..3, 0..3)]
+    {
+        let situation = updating(3, old).with(|s| {
+            s.desired.hold = Some(Hold::Manual);
+            s.desired.replace = ReplacePolicy::Automatic { node_lost_after: Duration::ZERO };
+            for ordinal in stalled.clone() {
+                s.observed.disks.remove(&ordinal);
+                s.observed.pods.entry(ordinal).and_modify(|pod| pod.state = PodState::Running);
+                s.leader()
+                    .members
+                    .entry(member_id(ordinal))
+                    .and_modify(|it| (it.in_sync, it.silent) = (false, true));
+            }
+            s.observed.leader.take_if(|_| stalled.len() > 1);
+        });
+        let decision = plan(&situation.observed, &situation.desired, None);
+        assert!(matches!(decision, Decision::Wait(_)), "{stalled:?}: {decision:?}");
+    }
 }
 
 /// Member 2 got a new pod after a drain, and the lower memory limit has ended its process.
