@@ -26,6 +26,7 @@ pub mod zoo_cfg;
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
+use std::time::Duration;
 
 pub use follow::KEY as FOLLOW_KEY;
 pub use follow::{Followed, OldServer};
@@ -43,6 +44,8 @@ use zke_wire::{Listen, Server, ServerId};
 
 /// The size of a log segment. ZooKeeper preallocates the same size.
 pub const LOG_SEGMENT_BYTES: u64 = 64 << 20;
+/// The default of `syncLimit`.
+pub const SYNC_LIMIT_TICKS: i32 = 5;
 
 /// All settings, as they are when the process starts.
 #[derive(Debug, Clone, PartialEq)]
@@ -62,8 +65,11 @@ pub struct Config {
     pub client_options: Options,
     /// How long a new ensemble waits for the remaining servers once it has a majority. In ticks, not below 0.
     pub init_limit_ticks: i32,
-    /// ZooKeeper's `syncLimit`, in ticks, not below 0. It is only shown in the configuration.
+    /// `syncLimit`, in ticks, not below 0: the longest time for which a member without a lease keeps its connections,
+    /// and for which a leader tolerates its hanging disk.
     pub sync_limit_ticks: i32,
+    /// `fsync.warningthresholdms`: the disk is reported as slow if a flush takes longer.
+    pub slow_flush: Duration,
     /// `znode.container.checkIntervalMs`, above 0: how often a leader looks for containers and TTL nodes to remove.
     pub container_check_interval_ms: i32,
     /// `snapCount`, above 1: a snapshot is taken after this many log entries.

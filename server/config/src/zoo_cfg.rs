@@ -241,8 +241,9 @@ fn finish(
         log_segment_bytes: super::LOG_SEGMENT_BYTES,
         dirs_of_other_images: Vec::new(),
         clients,
-        init_limit_ticks: settings.take_as("initLimit", read_shown)?.unwrap_or(10),
-        sync_limit_ticks: settings.take_as("syncLimit", read_shown)?.unwrap_or(5),
+        init_limit_ticks: settings.take_as("initLimit", read_ticks)?.unwrap_or(10),
+        sync_limit_ticks: settings.take_as("syncLimit", read_ticks)?.unwrap_or(super::SYNC_LIMIT_TICKS),
+        slow_flush: take_slow_flush(settings),
         container_check_interval_ms: settings
             .take_as("znode.container.checkIntervalMs", Setting::positive)?
             .unwrap_or(60_000),
@@ -347,8 +348,20 @@ fn take_session_timeout(settings: &mut Settings, tick_ms: i32) -> Result<Session
 }
 
 /// Reads a number of ticks. It may be 0, because a standalone server does not need it.
-fn read_shown(setting: &Setting) -> Result<i32, ConfigError> {
+fn read_ticks(setting: &Setting) -> Result<i32, ConfigError> {
     if setting.value == "0" { Ok(0) } else { setting.positive() }
+}
+
+/// Takes `fsync.warningthresholdms`. As in ZooKeeper, an invalid value does not stop the start.
+fn take_slow_flush(settings: &mut Settings) -> Duration {
+    const DEFAULT_MS: u64 = 1_000;
+    let ms = settings.take("fsync.warningthresholdms").map_or(DEFAULT_MS, |setting| {
+        setting.value.parse().unwrap_or_else(|_| {
+            settings.warn(&setting, &format!("{DEFAULT_MS} is used instead: write a number of milliseconds"));
+            DEFAULT_MS
+        })
+    });
+    Duration::from_millis(ms)
 }
 
 /// Reads `snapCount`. As in ZooKeeper, the minimum is 2, whatever the file says.

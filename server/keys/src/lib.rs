@@ -53,7 +53,10 @@ pub const KEYS: &[(&str, Effect)] = &[
     ),
     (
         "syncLimit",
-        Differs("it is only shown; a member that lags closes its client connections when its lease ends"),
+        Differs(
+            "this many ticks limit how long a member without a lease keeps its client connections, and \
+             how long a leader tolerates its hanging disk; the default is 5",
+        ),
     ),
     ("minSessionTimeout", Honoured),
     ("maxSessionTimeout", Honoured),
@@ -275,7 +278,9 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("forceSync", Differs("every write is flushed, whatever the value is")),
     (
         "fsync.warningthresholdms",
-        NotServed("slow flushes are counted in the metric fsynctime, but not logged"),
+        Differs(
+            "at most one line a minute is logged; zke status and the metric zkd_disk_slow also report a slower flush",
+        ),
     ),
     ("snapshot.compression.method", NotNeeded(LOG)),
     ("snapshot.trust.empty", NotNeeded(LOG)),

@@ -94,6 +94,23 @@ fn a_field_is_translated_or_reported() {
 }
 
 #[test]
+fn a_setting_that_an_earlier_release_ignored_applies_only_after_it_is_added_again() {
+    const KEY: &str = "fsync.warningthresholdms";
+    let mut cluster = of_solr();
+    let mut ignored = vec![format!("the setting {KEY}")];
+    let applied = [true, true, false, true, true].map(|is_set| {
+        cluster.status = status::next(&cluster, None, &ignored, None, None, Timestamp::UNIX_EPOCH);
+        cluster.spec["config"]["additionalConfig"] = if is_set { json!({KEY: "50"}) } else { json!({}) };
+        let translation = translate::spec(&cluster);
+        let settings = translation.accepted().unwrap()["server"]["extraConfig"].take();
+        assert_eq!(settings["syncLimit"], "2");
+        ignored = translation.ignored;
+        settings[KEY] == "50"
+    });
+    assert_eq!(applied, [false, false, false, true, true]);
+}
+
+#[test]
 fn a_cluster_with_any_old_claim_never_starts_empty() {
     let imported = |had: u64, ordinals: &[u64]| {
         let cluster = ZookeeperCluster { status: json!({"replicas": had}), ..of_solr() };

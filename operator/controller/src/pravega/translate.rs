@@ -46,6 +46,8 @@ const OWN_LABELS: [&str; 4] = [
     "app.kubernetes.io/managed-by",
     "zkensemble.dev/",
 ];
+/// Keys that earlier releases did not translate. An upgrade of the operator must not restart members to apply them.
+const FORMERLY_IGNORED: [&str; 1] = ["fsync.warningthresholdms"];
 
 pub struct Translation {
     spec: Value,
@@ -77,6 +79,7 @@ pub fn spec(cluster: &ZookeeperCluster) -> Translation {
     it.labels(cluster);
     it.pod();
     it.settings();
+    it.keep_ignoring(cluster);
     report(&it.rest, "", &mut it.ignored);
     it
 }
@@ -217,6 +220,20 @@ impl Translation {
                 self.spec["server"]["extraConfig"][key] = json!(value)
             }
             _ => self.ignored.push(format!("the setting {key}")),
+        }
+    }
+
+    /// Removes the settings of [`FORMERLY_IGNORED`] that the status still lists as ignored.
+    fn keep_ignoring(&mut self, cluster: &ZookeeperCluster) {
+        let mut conditions = cluster.status["conditions"].as_array().into_iter().flatten();
+        let Some(listed) = conditions.find(|it| it["type"] == "FieldsIgnored") else { return };
+        let Some(settings) = self.spec["server"]["extraConfig"].as_object_mut() else { return };
+        for key in FORMERLY_IGNORED {
+            let entry = format!("the setting {key}");
+            if text(&listed["message"]).contains(&entry) && settings.remove(key).is_some() {
+                self.ignored
+                    .push(format!("{entry} (to apply it with a restart: remove it and add it again)"));
+            }
         }
     }
 

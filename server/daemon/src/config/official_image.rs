@@ -20,7 +20,8 @@ const KEYS: [(&str, &str, Option<&str>); 11] = [
     ("ZOO_DATA_LOG_DIR", "dataLogDir", None),
     ("ZOO_TICK_TIME", "tickTime", Some("2000")),
     ("ZOO_INIT_LIMIT", "initLimit", Some("5")),
-    ("ZOO_SYNC_LIMIT", "syncLimit", Some("2")),
+    // With the image's default of 2, a stall of four seconds would disconnect clients.
+    ("ZOO_SYNC_LIMIT", "syncLimit", None),
     ("ZOO_MAX_CLIENT_CNXNS", "maxClientCnxns", None),
     ("ZOO_STANDALONE_ENABLED", "standaloneEnabled", None),
     ("ZOO_ADMINSERVER_ENABLED", "admin.enableServer", None),
@@ -321,6 +322,25 @@ mod tests {
                 assert!(refusal.starts_with(name) && refusal.contains("remove it"), "{refusal}");
             }
             load(&[SERVERS, &format!("{name}=no")], &[]).unwrap();
+        }
+    }
+
+    #[test]
+    fn the_limits_for_stalls_have_the_defaults_of_zkd_and_are_taken_from_every_image() {
+        for (variable, expected) in [
+            ("ZOO_MY_ID=1", (5, 1_000)),
+            ("ZOO_SYNC_LIMIT=2", (2, 1_000)),
+            ("ZOO_SYNC_LIMIT=0", (0, 1_000)),
+            ("ZOOKEEPER_SYNC_LIMIT=7", (7, 1_000)),
+            ("ZOO_CFG_syncLimit=7", (7, 1_000)),
+            ("JVMFLAGS=-Dzookeeper.syncLimit=7 -Dfsync.warningthresholdms=50", (7, 50)),
+            ("ZOOKEEPER_FSYNC_WARNINGTHRESHOLDMS=50", (5, 50)),
+            ("KAFKA_OPTS=-Dzookeeper.fsync.warningthresholdms=50", (5, 50)),
+            ("ZOO_CFG_EXTRA=fsync.warningthresholdms=2s", (5, 1_000)),
+            ("JAVA_TOOL_OPTIONS=-Dzookeeper.fsync.warningthresholdms=50", (5, 1_000)),
+        ] {
+            let (config, _) = load(&[variable], &[]).unwrap();
+            assert_eq!((config.sync_limit_ticks, config.slow_flush.as_millis()), expected, "{variable}");
         }
     }
 

@@ -31,7 +31,7 @@ const ALIASES: [(&str, &str); 6] = [
 const METRICS: &str = "ZOO_ENABLE_PROMETHEUS_METRICS";
 const METRICS_PORT: &str = "ZOO_PROMETHEUS_METRICS_PORT_NUMBER";
 /// The keys that a variable may set. None of them moves data or admits more callers than its default.
-const APPLIED: [&str; 18] = [
+const APPLIED: [&str; 19] = [
     "clientPort",
     "clientPortAddress",
     "admin.enableServer",
@@ -49,6 +49,7 @@ const APPLIED: [&str; 18] = [
     "globalOutstandingLimit",
     "jute.maxbuffer",
     "snapCount",
+    "fsync.warningthresholdms",
     "4lw.commands.whitelist",
 ];
 /// The beginnings of the keys that decide about access. They are not taken from [`KAFKA_OPTS`].

@@ -120,6 +120,8 @@ fn has_effect(key: &str) -> bool {
     match key {
         // The table says that this key differs, but its value is never read.
         "forceSync" => false,
+        // This key only changes what is reported, so its loss must not stop the start.
+        "fsync.warningthresholdms" => false,
         // The table says that this key is not supported, but it prevents the start.
         "admin.forceHttps" => true,
         _ if begins_with(key, &KERBEROS) && !cfg!(feature = "kerberos") => false,
