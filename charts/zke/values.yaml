@@ -70,6 +70,8 @@ fourlwCommandsWhitelist: srvr, mntr, ruok
 # In milliseconds, or with a unit.
 tickTime: 2000
 maxSessionTimeout: 40000
+# In ticks: the longest stall during which a member keeps its clients.
+syncLimit: 5
 # With 0, the interval between snapshots grows with the tree.
 snapCount: 0
 # Lines of zoo.cfg, and -D options. files/bitnami.yaml lists the keys that are taken from them.

@@ -8,7 +8,7 @@ used:
     podSecurityContext, containerSecurityContext, automountServiceAccountToken, extraEnvVars, extraEnvVarsCM,
     extraEnvVarsSecret, extraVolumes, extraVolumeMounts, sidecars, initContainers, hostAliases, dnsPolicy, dnsConfig,
     podAntiAffinityPreset, nodeAffinityPreset, affinity, nodeSelector, tolerations, topologySpreadConstraints,
-    priorityClassName, schedulerName, updateStrategy]
+    priorityClassName, schedulerName, updateStrategy, syncLimit]
   backup.: [enabled, schedule, keepLast, destination, spec]
   backup.log.: [enabled]
   backup.persistence.: [size, storageClass]
@@ -31,7 +31,7 @@ used:
   serviceAccount.: [create, name]
 
 # Values that need no action, because zkd or the operator does their job.
-needless: [autopurge, initLimit, syncLimit, preAllocSize, listenOnAllIPs, podManagementPolicy, revisionHistoryLimit,
+needless: [autopurge, initLimit, preAllocSize, listenOnAllIPs, podManagementPolicy, revisionHistoryLimit,
   service.ports.follower, service.ports.election, service.followerPort, service.electionPort, auth.quorum, tls.quorum,
   livenessProbe, readinessProbe, startupProbe, customLivenessProbe, customReadinessProbe, customStartupProbe,
   pdb.minAvailable, pdb.maxUnavailable, podDisruptionBudget]
@@ -67,7 +67,8 @@ keys: [tickTime, minSessionTimeout, maxSessionTimeout, maxClientCnxns, maxCnxns,
   snapCount, snapSizeLimitInKb, globalOutstandingLimit, enforceQuota, extendedTypesEnabled, readonlymode.enabled,
   znode.container.checkIntervalMs, localSessionsEnabled, localSessionsUpgradingEnabled, audit.enable, superUser,
   DigestAuthenticationProvider.superDigest, DigestAuthenticationProvider.digestAlg, DigestAuthenticationProvider.enabled,
-  X509AuthenticationProvider.superUser, sessionRequireClientSASLAuth, enforce.auth.enabled, skipACL, ssl.clientAuth]
+  X509AuthenticationProvider.superUser, sessionRequireClientSASLAuth, enforce.auth.enabled, skipACL, ssl.clientAuth,
+  syncLimit, fsync.warningthresholdms]
 
 # Patterns for the beginnings of the settings KEY=VALUE that weaken security.
 weakening: [skipACL, superUser, '\w+Provider[.]super', 'ssl[.]clientAuth=(none|want)',
@@ -82,6 +83,7 @@ otherOptions: [CLIENT_JVMFLAGS, JAVA_OPTS, KAFKA_OPTS, EXTRA_ARGS]
 # Variables of Bitnami's image for the keys above, besides ZOO_CFG_KEY.
 variables:
   ZOO_TICK_TIME: tickTime
+  ZOO_SYNC_LIMIT: syncLimit
   ZOO_MAX_SESSION_TIMEOUT: maxSessionTimeout
   ZOO_MAX_CLIENT_CNXNS: maxClientCnxns
   ZOO_MAX_CNXNS: maxCnxns

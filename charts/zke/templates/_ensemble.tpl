@@ -120,6 +120,8 @@ persistence.enabled is false, but members need volumes: claims are created, and 
     {{- $_ := set $settings $key (kindIs "string" $number | ternary $number (int64 $number) | toString) }}
   {{- end }}
 {{- end }}
+{{- $ticks := toJson .values.syncLimit | trimAll "\"" }}
+{{- if not (has $ticks (list "null" "")) }}{{ $_ := set $settings "syncLimit" $ticks }}{{ end }}
 {{- $flags := dict "jvmFlags" .values.jvmFlags }}
 {{- /* Bitnami's image writes these keys into zoo.cfg, which overrides -D options. */}}
 {{- $inFile := has ((.values.tls).client).auth (list "want" "need") | ternary (list "ssl.clientAuth") list }}
@@ -160,6 +162,16 @@ extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spe
     {{- else }}
       {{- $_ := set $settings $key $value }}
     {{- end }}
+  {{- end }}
+{{- end }}
+{{- /* A line with the default of zkd would restart the members without an effect. */}}
+{{- range $key, $default := dict "syncLimit" "5" "fsync.warningthresholdms" "1000" }}
+  {{- $value := get $settings $key | default $default }}
+  {{- if eq $value $default }}
+    {{- $_ := unset $settings $key }}
+  {{- else if not (regexMatch "^(0|[1-9][0-9]{0,8})$" $value) }}
+{{ $key }} is ignored: write a whole number.
+    {{- $_ := unset $settings $key }}
   {{- end }}
 {{- end }}
 

@@ -369,6 +369,24 @@ fn the_chart_takes_durations_with_and_without_a_unit() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
+fn both_forms_of_the_chart_take_the_limits_for_stalls() -> Result<()> {
+    let scenario = Scenario::open("chart-stalls")?;
+    for (values, text, is_present) in [
+        ("syncLimit=8", "syncLimit: \"8\"", true),
+        ("syncLimit=5", "syncLimit", false),
+        ("syncLimit=-1", "syncLimit: ", false),
+        ("jvmFlags=-Dzookeeper.fsync.warningthresholdms=50", "fsync.warningthresholdms: \"50\"", true),
+        ("ensemble.useOperator=false,syncLimit=30", "ZKD_SYNCLIMIT", true),
+        ("ensemble.useOperator=false,syncLimit=30", "failureThreshold: 7\n", true),
+    ] {
+        let objects = typed(&scenario, &format!("helm template shop charts/zke --set {values}"))?;
+        assert_eq!(objects.contains(text), is_present, "{values}: {objects}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn the_chart_warns_only_of_values_that_need_action() -> Result<()> {
     let scenario = Scenario::open("chart-warnings")?;
     for (values, warns) in [

@@ -59,7 +59,8 @@ command: [zkd]
 env:
 - name: ZOO_MY_ID
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-{{- range $name, $value := include "zke.plain.variables" . | fromJson }}
+{{- $variables := include "zke.plain.variables" . | fromJson }}
+{{- range $name, $value := $variables }}
 - {name: {{ quote $name }}, value: {{ toString $value | replace "$" "$$" | toJson }}}
 {{- end }}
 ports:
@@ -68,7 +69,10 @@ ports:
 - {name: http, containerPort: 8080}
 {{- /* Reading a large log takes time. A member is ready when it has caught up and votes. */}}
 startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300}
-livenessProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 10, timeoutSeconds: 5}
+{{- /* A pause of up to syncLimit ticks must not restart a member. */}}
+{{- $tickMs := coalesce $variables.ZKD_TICKTIME $variables.ZOO_TICK_TIME 2000 }}
+{{- $failures := div (mul ($variables.ZKD_SYNCLIMIT | default 5) $tickMs | add 9999) 10000 | add1 | max 3 | min 999999 }}
+livenessProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: {{ $failures }}}
 readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2}
 resources: {{ toJson $resources }}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}

@@ -102,7 +102,7 @@ fn container(ensemble: &Ensemble) -> Container {
         ),
         // Reading a large log at the start takes time. The other probes begin after this one has succeeded.
         startup_probe: Some(Probe { failure_threshold: Some(300), ..probe("/livez", 2) }),
-        liveness_probe: Some(Probe { timeout_seconds: Some(5), ..probe("/livez", 10) }),
+        liveness_probe: Some(liveness_probe(ensemble)),
         readiness_probe: Some(Probe { failure_threshold: Some(2), ..probe("/readyz", 2) }),
         resources: Some(resources(&ensemble.spec.resources)),
         security_context: Some(SecurityContext {
@@ -230,6 +230,22 @@ fn spread(ensemble: &Ensemble) -> Option<Vec<TopologySpreadConstraint>> {
 
 pub fn selector(ensemble: &Ensemble) -> LabelSelector {
     LabelSelector { match_labels: Some(ensemble.names.selector()), ..LabelSelector::default() }
+}
+
+/// Returns a probe whose first and last failure are at least `syncLimit` × `tickTime` apart, so that a shorter pause
+/// restarts no member.
+fn liveness_probe(ensemble: &Ensemble) -> Probe {
+    const PERIOD_S: u16 = 10;
+    let server = &ensemble.spec.server;
+    let number = |key: &str| server.extra_config.get(key)?.trim().parse::<u64>().ok();
+    let ticks = number("syncLimit").unwrap_or(zke_config::SYNC_LIMIT_TICKS.unsigned_abs().into());
+    let limit_ms = ticks.saturating_mul(number("tickTime").unwrap_or(server.tick_time.as_ms()));
+    let failures = i32::try_from(limit_ms.div_ceil(u64::from(PERIOD_S) * 1_000) + 1).unwrap_or(i32::MAX);
+    Probe {
+        timeout_seconds: Some(5),
+        failure_threshold: Some(failures.max(3)),
+        ..probe("/livez", PERIOD_S.into())
+    }
 }
 
 fn probe(path: &str, period_s: i32) -> Probe {

@@ -62,6 +62,10 @@ pub fn pods(ensemble: &Ensemble) -> PodTemplateSpec {
     for container in pods.spec.iter_mut().flat_map(|spec| &mut spec.containers) {
         // Release 0.1 had no default requests.
         container.resources = Some(pod_template::requested_resources(&ensemble.spec.resources));
+        // Its probe did not depend on `tickTime`.
+        if let Some(probe) = &mut container.liveness_probe {
+            probe.failure_threshold = Some(3);
+        }
     }
     pods
 }
