@@ -177,6 +177,16 @@ groups:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} has no space on its volume for a larger tree. If a majority has none, writes are refused."
       runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkediskfull
 
+  # The range bridges the time between rare writes.
+  - alert: ZkeDiskSlow
+    expr: |
+      max by (namespace, ensemble, pod) (max_over_time(zkd_disk_slow{job="zkd"}[2m])) == 1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The disk of {{ $labels.namespace }}/{{ $labels.pod }} is slow: its flushes take longer than fsync.warningthresholdms."
+      runbook_url: https://github.com/zkensemble/zkensemble/blob/main/docs/runbook.md#zkediskslow
+
   - alert: ZkeMemoryFilling
     expr: |
       max by (namespace, ensemble, pod) (

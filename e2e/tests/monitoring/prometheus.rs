@@ -39,7 +39,8 @@ impl Prometheus {
         let mut rules = rules.to_vec();
         for rule in &mut rules {
             rule["for"] = json!("2s");
-            rule["expr"] = json!(text(&rule["expr"]).replace("offset 1m", "offset 6s"));
+            rule["expr"] =
+                json!(text(&rule["expr"]).replace("offset 1m", "offset 6s").replace("[2m]", "[6s]"));
         }
         let folder = TempDir::new()?;
         let group = json!({"name": "zkensemble", "interval": "1s", "rules": rules});

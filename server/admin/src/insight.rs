@@ -53,7 +53,7 @@ pub struct Summary {
     pub following: bool,
     /// The reason why the member does not serve, or another problem.
     pub problem: Option<String>,
-    /// A problem that is near, but does not affect clients yet.
+    /// Problems that make no request fail yet: little space, or a slow disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     pub client_address: Option<String>,

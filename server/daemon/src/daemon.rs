@@ -2,11 +2,13 @@
 
 pub(crate) mod briefing;
 pub mod cached_stats;
+pub(crate) mod dir_sizes;
 pub(crate) mod history_note;
 pub(crate) mod insight;
 mod last_writes;
 mod log_archive;
 pub(crate) mod recent;
+mod slow_disk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use zke_consensus::MemberHandle;
+use zke_consensus::{MemberHandle, Stalled};
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::telemetry::stats::Stats;
@@ -28,6 +30,7 @@ use self::cached_stats::CachedStats;
 use self::insight::Insight;
 use self::last_writes::LastWrites;
 use self::log_archive::LastReport;
+use self::slow_disk::{SAMPLE_INTERVAL, SlowDisk};
 use crate::access::Access;
 use crate::config::{Config, Listen, Live};
 use crate::files::followed_files::FollowedFiles;
@@ -58,6 +61,7 @@ pub struct Daemon {
     pub(crate) insight: Insight,
     pub(crate) log_archive: Mutex<LastReport>,
     pub(crate) last_writes: LastWrites,
+    slow_disk: Mutex<SlowDisk>,
     /// Notified when an administrator asks for a restart.
     pub(crate) restart: Notify,
     /// ZooKeeper's trace mask: kept and shown for tools that set it. `RUST_LOG` selects what is logged here.
@@ -85,6 +89,7 @@ impl Daemon {
             client_address: watch::Sender::new(config.clients.clone()),
             closed_ports: Mutex::default(),
             live: Mutex::new(Live::at_start(&config)),
+            slow_disk: Mutex::new(SlowDisk::new(config.slow_flush, Instant::now())),
             config,
             access: Arc::new(access),
             slots: Arc::new(slots),
@@ -104,7 +109,35 @@ impl Daemon {
     /// Runs the background work for clients, and periodically reloads certificates and users. Runs as long as it is
     /// polled.
     pub async fn run(&self) {
-        tokio::join!(self.clients.run(), self.access.follow_files(), self.watch_apply_level());
+        tokio::join!(
+            self.clients.run(),
+            self.access.follow_files(),
+            self.watch_apply_level(),
+            self.watch_disk()
+        );
+    }
+
+    /// Samples the flushes of the log, and logs slow ones.
+    async fn watch_disk(&self) {
+        let member = &self.clients.member;
+        let Some(flushes) = self.clients.stats.flushes.get() else { return };
+        loop {
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            let mut pending = member.disk_stall();
+            // A log that waits for space has its own report.
+            if pending > self.config.slow_flush && member.status().stalled == Some(Stalled::Full) {
+                pending = Duration::ZERO;
+            }
+            let line = self.slow_disk.lock().sample(flushes.take_longest().max(pending), Instant::now());
+            if let Some(line) = line {
+                tracing::warn!(directory = %self.config.log_dir.display(), "{line}");
+            }
+        }
+    }
+
+    /// Returns a warning if a recent flush was slow.
+    pub(crate) fn slow_disk(&self) -> Option<String> {
+        self.slow_disk.lock().warning(Instant::now())
     }
 
     /// Warns once if the apply level is above `zke.maxApplyLevel`. A leader without that setting can raise it at any time.

@@ -21,6 +21,7 @@ mod reconfig;
 mod recovery;
 mod secrets;
 mod service;
+mod slow_disk;
 mod streams;
 mod transfer;
 

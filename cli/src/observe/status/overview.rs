@@ -84,18 +84,13 @@ impl Row {
 
 impl Overview {
     pub fn text(&self) -> String {
-        let problem = |row: &Row| {
-            Some(
-                paint(PLAIN, &format!("{}: {}", row.name, row.problem.as_ref().or(row.warning.as_ref())?))
-                    + "\n",
-            )
-        };
-        paragraphs([
-            self.headline(),
-            self.table(),
-            self.members.iter().filter_map(problem).collect(),
-            self.facts(),
-        ])
+        let notes = self.members.iter().flat_map(|row| {
+            row.problem
+                .iter()
+                .chain(&row.warning)
+                .map(|note| paint(PLAIN, &format!("{}: {note}", row.name)) + "\n")
+        });
+        paragraphs([self.headline(), self.table(), notes.collect(), self.facts()])
     }
 
     fn headline(&self) -> String {

@@ -109,6 +109,14 @@ fn a_warning_of_a_member_is_shown_but_does_not_degrade_the_ensemble() {
 }
 
 #[test]
+fn the_lag_of_a_member_does_not_hide_its_slow_disk() {
+    let mut answers = members(4_812);
+    answers[2].1.as_mut().unwrap().warning = Some("the disk is slow".to_owned());
+    let text = outside_kubernetes(&answers);
+    assert!(text.contains("zk-2: it is behind") && text.contains("zk-2: the disk is slow"), "{text}");
+}
+
+#[test]
 fn servers_of_different_ensembles_are_not_healthy() {
     let (mut zkd, mut zookeeper) = (members(0), members(0));
     for ((_, answer), id) in zkd.iter_mut().zip(["a", "a", "b"]) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::daemon::dir_sizes::DirSizes;
 use crate::daemon::recent::Recent;
 
 /// Maximum age of the figures about files.
@@ -14,12 +15,17 @@ const LEADER_AGE_MAX: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct CachedStats {
     pub(crate) files: Recent<Files>,
+    pub(crate) dir_sizes: DirSizes,
     pub(crate) leader: Recent<LeaderView>,
 }
 
 impl Default for CachedStats {
     fn default() -> Self {
-        Self { files: Recent::new(FILES_AGE_MAX), leader: Recent::new(LEADER_AGE_MAX) }
+        Self {
+            files: Recent::new(FILES_AGE_MAX),
+            dir_sizes: DirSizes::default(),
+            leader: Recent::new(LEADER_AGE_MAX),
+        }
     }
 }
 

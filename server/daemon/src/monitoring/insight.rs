@@ -58,7 +58,8 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
     let status = member.status();
     let shortage =
         |is_full| Some(status.shortage.filter(|shortage| shortage.is_full == is_full)?.to_string());
-    let warning = shortage(false);
+    let warning =
+        shortage(false).into_iter().chain(daemon.slow_disk()).reduce(|all, next| format!("{all}; {next}"));
     let problem = match (status.serving, status.stalled) {
         (Serving::No(reason), _) if !status.serving.is_ready() => Some(reason.to_string()),
         (_, Some(stalled)) => Some(stalled.to_string()),

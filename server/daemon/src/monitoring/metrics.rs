@@ -41,6 +41,8 @@ pub fn text(
     families.sessions_ended(stats);
     families.refusals(stats);
     families.log_archive(daemon);
+    let help = "Whether a flush of the last 30 seconds took longer than fsync.warningthresholdms";
+    families.gauge("zkd_disk_slow", help, u8::from(daemon.slow_disk().is_some()).into());
     // The operator has its own metrics for backups.
     if !matches!(daemon.config.ensemble, Ensemble::Managed(_)) {
         let seconds = last_backup::seconds(&daemon.config.data_dir).unwrap_or(0);

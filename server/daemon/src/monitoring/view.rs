@@ -4,9 +4,7 @@
 
 pub mod lists;
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, getrlimit};
@@ -125,11 +123,9 @@ pub async fn server(daemon: &Daemon) -> ServerView {
     let watch_count = clients.hub.watches.lock().watches() as u64;
     // These system calls may be slow. Make them before locking the state, because writes wait for that lock.
     let files = daemon.findings.files.get(async {
-        Files {
-            open: crate::process::open_files::count(),
-            data_dir_bytes: dir_bytes(&daemon.config.data_dir),
-            log_dir_bytes: dir_bytes(&daemon.config.log_dir),
-        }
+        let dirs = [daemon.config.data_dir.clone(), daemon.config.log_dir.clone()];
+        let [data_dir_bytes, log_dir_bytes] = daemon.findings.dir_sizes.measure(dirs).await;
+        Files { open: crate::process::open_files::count(), data_dir_bytes, log_dir_bytes }
     });
     let Files { open: open_files, data_dir_bytes, log_dir_bytes } = files.await;
     let state = clients.member.state().read();
@@ -193,17 +189,6 @@ fn voters(status: &MemberStatus) -> u64 {
     ids.sort_unstable();
     ids.dedup();
     ids.len() as u64
-}
-
-/// Total size of the files in one directory. Files that cannot be read count as empty.
-pub fn dir_bytes(dir: &Path) -> u64 {
-    let Ok(files) = fs::read_dir(dir) else { return 0 };
-    files
-        .flatten()
-        .filter_map(|file| file.metadata().ok())
-        .filter(|file| file.is_file())
-        .map(|file| file.len())
-        .sum()
 }
 
 pub(crate) fn millis(duration: Duration) -> u64 {

@@ -16,6 +16,8 @@ pub struct Flushes {
     sum_us: AtomicU64,
     min_us: AtomicU64,
     max_us: AtomicU64,
+    /// The longest flush since the last call of [`Flushes::take_longest`].
+    longest_us: AtomicU64,
     opened: Instant,
     /// A ring of the latest flushes. The upper half of each value is the second after `opened` from which the flush is
     /// no longer recent. The lower half is its duration in microseconds.
@@ -38,6 +40,7 @@ impl Default for Flushes {
             sum_us: AtomicU64::new(0),
             min_us: AtomicU64::new(u64::MAX),
             max_us: AtomicU64::new(0),
+            longest_us: AtomicU64::new(0),
             opened: Instant::now(),
             recent: std::array::from_fn(|_| AtomicU64::new(0)),
         }
@@ -54,6 +57,12 @@ impl Flushes {
         self.sum_us.fetch_add(us, Relaxed);
         self.min_us.fetch_min(us, Relaxed);
         self.max_us.fetch_max(us, Relaxed);
+        self.longest_us.fetch_max(us, Relaxed);
+    }
+
+    /// Returns the longest flush that has ended since the previous call, or zero. There must be only one caller.
+    pub fn take_longest(&self) -> Duration {
+        Duration::from_micros(self.longest_us.swap(0, Relaxed))
     }
 
     pub fn read(&self) -> FlushTimes {
