@@ -3,6 +3,10 @@
 use std::ops::{Deref, DerefMut};
 use std::process::{Child, Command};
 
+use anyhow::{Context, Result};
+
+use crate::program::Program;
+
 /// A process that is killed when this value is dropped.
 #[derive(Debug)]
 pub struct Running(pub Child);
@@ -47,4 +51,11 @@ pub fn isolated() -> Command {
     command.args(["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.args(["--propagation", "private", "--"]);
     command
+}
+
+/// Mounts a private /run, because `ip` stores the names of network namespaces there. Call this first in the
+/// namespaces of [`isolated`].
+pub fn settle() -> Result<()> {
+    Program::new("mount").args(["-t", "tmpfs", "tmpfs", "/run"]).run().context("mount a /run of its own")?;
+    Program::new("ip").args(["link", "set", "lo", "up"]).run()
 }

@@ -83,6 +83,7 @@ impl Campaign {
         );
         let zkd = self.zkd.canonicalize().with_context(|| format!("find {}", self.zkd.display()))?;
         self.expect_faults(&zkd)?;
+        self.rows.iter().try_for_each(|row| (row.prepare)())?;
         let table = |lines| Table { lines, mutant: self.mutant.clone() };
         let line = |row: &&'static Row| Line {
             row,

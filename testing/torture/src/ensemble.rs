@@ -9,9 +9,10 @@ use rustix::process::Signal;
 use zke_kit::ensemble::Ensemble as Servers;
 use zke_kit::program::Program;
 use zke_kit::server::{self, Server};
+use zke_kit::stall::Stall;
 
 use crate::loop_disk::LoopDisk;
-use crate::network::{Network, Side};
+use crate::network::Network;
 use crate::rows::Row;
 use crate::wall_clock::WallClock;
 
@@ -44,7 +45,7 @@ impl Ensemble {
         let volume_mib = row.volume_mib(seed);
         let network = Network::build(members)?;
         let (mut servers, mut loop_disks, mut clocks) = (Vec::new(), Vec::new(), Vec::new());
-        let server_lines: Vec<_> = (0..members).map(server_line).collect();
+        let server_lines = network.server_lines();
         let config = format!(
             "tickTime=1000\nsslQuorum=false\nreconfigEnabled=true\n\
              DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n{lines}{}",
@@ -108,6 +109,11 @@ impl Ensemble {
         self.clocks.get(member).context("members of this row have clocks of their own")?.set(ahead_s)
     }
 
+    /// Stalls these members, and returns when the stall is over.
+    pub fn stall(&mut self, stall: Stall, members: &[usize]) -> Result<()> {
+        stall.cause(&mut self.servers, members, Some(&self.network))
+    }
+
     /// Kills all members at almost the same time.
     pub fn kill_all(&mut self) -> Result<()> {
         for server in self.servers.iter_mut() {
@@ -131,11 +137,6 @@ impl DerefMut for Ensemble {
     fn deref_mut(&mut self) -> &mut Servers {
         &mut self.servers
     }
-}
-
-/// A member's `server.N` line.
-fn server_line(member: usize) -> String {
-    format!("server.{}={}:2888:3888:participant;2181", member + 1, Side::Member(member).address())
 }
 
 /// Mounts a volume of this size in memory. It disappears with the namespace.

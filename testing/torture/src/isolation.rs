@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use zke_kit::process;
-use zke_kit::program::Program;
+pub use zke_kit::process::settle;
 
 use crate::wall_clock;
 
@@ -24,13 +24,6 @@ pub fn isolated() -> Result<Command> {
         // process, and the kernel ends the others.
         .process_group(0);
     Ok(command)
-}
-
-/// Mounts a private /run, because `ip` stores the names of network namespaces there. Call this first in the new
-/// namespaces.
-pub fn settle() -> Result<()> {
-    Program::new("mount").args(["-t", "tmpfs", "tmpfs", "/run"]).run().context("mount a /run of its own")?;
-    Program::new("ip").args(["link", "set", "lo", "up"]).run()
 }
 
 /// The tools and permissions that this machine lacks for a run.

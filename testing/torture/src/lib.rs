@@ -14,7 +14,6 @@
 pub mod campaign;
 pub mod checked_load;
 pub mod isolation;
-pub mod network;
 pub mod rows;
 pub mod run;
 
@@ -27,3 +26,5 @@ mod loop_disk;
 mod record;
 mod scene;
 mod wall_clock;
+
+pub use zke_kit::network;

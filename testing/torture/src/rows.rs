@@ -10,6 +10,7 @@ mod damage;
 mod disk;
 mod full;
 mod kill;
+mod latch;
 mod partition;
 mod pause;
 mod snapshot;
@@ -39,6 +40,8 @@ pub struct Row {
     pub first_counter: u32,
     /// The number of runs that the test plan requires.
     pub stated_runs: u64,
+    /// Downloads what the row needs. It is called outside of the namespaces of a run.
+    pub(crate) prepare: fn() -> Result<()>,
     pub(crate) play: fn(&mut Scene) -> Result<()>,
 }
 
@@ -79,6 +82,9 @@ pub const ROWS: &[Row] = &[
     Row::of("T32", "the small volume of a lone server is written several times over", full::overwritten, 25)
         .with_volumes_of(full::SMALL_VOLUMES_MIB)
         .with_members(1),
+    Row::of("T33", "Curator's latches go through stalls and a partition", latch::outlasts_stalls, 10)
+        .with_lines(latch::DEFAULT_TICK)
+        .with_curator(),
 ];
 
 impl Row {
@@ -100,12 +106,17 @@ impl Row {
             apply_level: None,
             first_counter: 0,
             stated_runs,
+            prepare: || Ok(()),
             play,
         }
     }
 
     const fn with_members(self, members: usize) -> Row {
         Row { members, ..self }
+    }
+
+    const fn with_curator(self) -> Row {
+        Row { prepare: || latch::build().map(drop), ..self }
     }
 
     const fn with_power_loss(self) -> Row {

@@ -60,4 +60,5 @@ rows! {
     clients_are_right_when_the_counter_overflows: "T26",
     clients_are_right_when_small_volumes_are_overwritten: "T31",
     clients_are_right_when_a_lone_servers_volume_is_overwritten: "T32",
+    a_latch_outlasts_stalls_and_steps_down_in_a_partition: "T33",
 }

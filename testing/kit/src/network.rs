@@ -6,7 +6,8 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::Result;
-use zke_kit::program::Program;
+
+use crate::program::Program;
 
 pub const CLIENT_PORT: u16 = 2181;
 pub const HTTP_PORT: u16 = 8080;
@@ -52,6 +53,23 @@ impl Network {
 
     pub fn http_address(&self, member: usize) -> SocketAddr {
         SocketAddr::from((Side::Member(member).address(), HTTP_PORT))
+    }
+
+    /// The `server.N` lines of all members.
+    pub fn server_lines(&self) -> Vec<String> {
+        let line = |member| {
+            let address = Side::Member(member).address();
+            format!("server.{}={address}:2888:3888:participant;{CLIENT_PORT}", member + 1)
+        };
+        (0..self.members).map(line).collect()
+    }
+
+    /// Drops all packets to these members, and their packets to the other members.
+    pub fn unplug(&self, members: &[usize]) -> Result<()> {
+        (0..self.members).try_for_each(|to| match members.contains(&to) {
+            true => self.filter(to, "-A INPUT -i eth0 -j DROP"),
+            false => members.iter().try_for_each(|from| self.cut(Side::Member(*from), to)),
+        })
     }
 
     /// Drops all packets from `from` to `to`.
