@@ -5,9 +5,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use zke_kit::ensemble::Ensemble;
 use zke_kit::java::QUORUM_PEER;
+use zke_kit::network::Network;
+use zke_kit::server::Server;
 
 /// The default heap of Debian's ZooKeeper package.
 pub const HEAP: &str = "-Xmx1000m";
+const COMMON: &str = "initLimit=10\nsyncLimit=5\nmaxClientCnxns=0\n";
 
 #[derive(clap::ValueEnum, Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Product {
@@ -61,10 +64,34 @@ pub fn start(
     folder: &Path,
 ) -> Result<Ensemble> {
     let command = command(product, programs, settings)?;
-    let zoo_cfg = format!("initLimit=10\nsyncLimit=5\nmaxClientCnxns=0\n{}", settings.zoo_cfg);
+    let zoo_cfg = format!("{COMMON}{}", settings.zoo_cfg);
     let mut ensemble = Ensemble::configure(&command, usize::from(members), &zoo_cfg, folder)?;
     let leader = ensemble.start_all()?;
     ensemble.swap(0, leader);
+    Ok(ensemble)
+}
+
+/// Starts a server in each namespace of `network`, in the empty `folder`. Returns when all of them serve.
+pub fn start_in(
+    network: &Network,
+    product: Product,
+    programs: &Programs,
+    settings: &Settings,
+    folder: &Path,
+) -> Result<Ensemble> {
+    let command = command(product, programs, settings)?;
+    let lines = network.server_lines();
+    let zoo_cfg = format!("{COMMON}sslQuorum=false\n{}{}", settings.zoo_cfg, lines.join("\n"));
+    let mut servers = Vec::new();
+    for member in 0..lines.len() {
+        let command = [&network.inside(member)[..], &command].concat();
+        let server = Server::new(command, &folder.join(format!("m{member}")), network.client_address(member));
+        server.number(member + 1)?;
+        server.configure(&zoo_cfg)?;
+        servers.push(server);
+    }
+    let mut ensemble = Ensemble::of(servers, lines);
+    ensemble.start_all()?;
     Ok(ensemble)
 }
 

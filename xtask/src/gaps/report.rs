@@ -20,10 +20,19 @@ pub struct Run {
     scenario: Scenario,
     /// The longest gap of the writers at members without a fault.
     staying_ms: f64,
-    /// The longest gap of the writers at the member with the fault, which must find another member.
+    /// The longest gap of the writers at the members with the fault.
     moving_ms: f64,
     /// Lost connections and error replies at members without a fault.
     errors_at_others: u32,
+    /// Writers that lost their connection at least once.
+    #[serde(default)]
+    disconnected: u32,
+    /// Error replies at all members.
+    #[serde(default)]
+    refused: u32,
+    /// Members whose process ended by itself.
+    #[serde(default)]
+    pub exits: u32,
     /// Writes that were applied although the connection was lost before the reply.
     unanswered: u32,
     sessions_lost: u32,
@@ -68,7 +77,7 @@ pub fn read(file: &Path) -> Result<Vec<Run>> {
 impl Run {
     pub fn new(product: Product, scenario: Scenario, victim: usize, seen: Gaps) -> Run {
         let (moving, staying): (Vec<WriterOutcome>, Vec<WriterOutcome>) =
-            seen.writers.into_iter().partition(|writer| writer.home == victim);
+            seen.writers.into_iter().partition(|writer| writer.home == victim || scenario.affects_all());
         let longest = |writers: &[WriterOutcome]| {
             writers.iter().map(|writer| writer.longest_gap_ms).fold(0.0, f64::max)
         };
@@ -80,6 +89,9 @@ impl Run {
             staying_ms: longest(&staying),
             moving_ms: longest(&moving),
             errors_at_others: staying.iter().map(|writer| writer.connections_lost + writer.refused).sum(),
+            disconnected: all().map(|writer| u32::from(writer.connections_lost > 0)).sum(),
+            refused: all().map(|writer| writer.refused).sum(),
+            exits: 0,
             unanswered: all().map(|writer| writer.unanswered).sum(),
             sessions_lost: all().map(|writer| writer.sessions_lost).sum(),
             stale: all().map(|writer| writer.stale).sum::<u32>() + u32::from(seen.witness == Seen::Stale),
@@ -96,14 +108,26 @@ impl Run {
     /// Describes a result that zkd must never have, if there is one. Unanswered writes are allowed if a member is
     /// killed or suspended, because it cannot reply.
     fn fault(&self) -> Option<String> {
-        let Run { scenario, errors_at_others, unanswered, sessions_lost, stale, .. } = self;
+        let Run {
+            scenario,
+            errors_at_others,
+            disconnected,
+            refused,
+            exits,
+            unanswered,
+            sessions_lost,
+            stale,
+            ..
+        } = self;
         let planned = *scenario == Scenario::LeaderRestart && errors_at_others + unanswered > 0;
-        if *sessions_lost + *stale == 0 && !planned {
+        let stalled = scenario.stall().is_some() && disconnected + refused > 0;
+        if sessions_lost + stale + exits == 0 && !planned && !stalled {
             return None;
         }
         Some(format!(
             "{}: {sessions_lost} sessions lost, {stale} stale reads, {errors_at_others} errors at other members, \
-             {unanswered} writes applied without a reply; {}",
+             {unanswered} writes applied without a reply, {disconnected} clients disconnected, \
+             {refused} error replies, {exits} processes ended; {}",
             scenario.name(),
             self.first_error.as_deref().unwrap_or("no error was recorded")
         ))
@@ -113,22 +137,23 @@ impl Run {
 impl Report {
     pub fn table(&self) -> String {
         let mut text = self.heading();
-        let _ = writeln!(
-            text,
-            "{:<24} {:<10} {:>26}   {:>26}",
-            "longest gap, ms", "clients", "ZooKeeper median/p90/max", "zkd median/p90/max"
-        );
+        let _ = write!(text, "{:<24} {:<10}", "longest gap, ms", "clients");
+        for product in self.products() {
+            let _ = write!(text, " {:>26}", format!("{} median/p90/max", product.name()));
+        }
         for scenario in self.scenarios() {
-            let name = scenario.name();
-            for (clients, value) in CLIENTS {
-                let shown = |product| match spread(self.of(product, scenario).map(value).collect()) {
-                    Some(Spread { median, p90, max }) => format!("{median:.0} / {p90:.0} / {max:.0}"),
-                    None => "-".to_owned(),
-                };
-                let (zookeeper, zkd) = (shown(Product::ZooKeeper), shown(Product::Zkd));
-                let _ = writeln!(text, "{name:<24} {clients:<10} {zookeeper:>26}   {zkd:>26}");
+            for (clients, value) in CLIENTS.into_iter().skip(scenario.affects_all().into()) {
+                let _ = write!(text, "\n{:<24} {clients:<10}", scenario.name());
+                for product in self.products() {
+                    let shown = match spread(self.of(product, scenario).map(value).collect()) {
+                        Some(Spread { median, p90, max }) => format!("{median:.0} / {p90:.0} / {max:.0}"),
+                        None => "-".to_owned(),
+                    };
+                    let _ = write!(text, " {shown:>26}");
+                }
             }
         }
+        text.push('\n');
         text.push_str(&self.counts());
         text
     }
@@ -145,18 +170,20 @@ impl Report {
     /// The totals of all errors in all runs, by server.
     fn counts(&self) -> String {
         let mut text = format!(
-            "\n{:<24} {:<10} {:>5} {:>17} {:>11} {:>14} {:>6} {:>10}\n",
+            "\n{:<24} {:<10} {:>5} {:>13} {:>17} {:>11} {:>14} {:>6} {:>6} {:>10}\n",
             "in all runs",
             "server",
             "runs",
+            "disconnected",
             "errors at others",
             "unanswered",
             "sessions lost",
             "stale",
+            "exits",
             "elections"
         );
         for scenario in self.scenarios() {
-            for product in [Product::ZooKeeper, Product::Zkd] {
+            for product in self.products() {
                 let runs: Vec<_> = self.of(product, scenario).collect();
                 if runs.is_empty() {
                     continue;
@@ -165,29 +192,36 @@ impl Report {
                 let elections: u64 = runs.iter().map(|run| run.elections).sum();
                 let _ = writeln!(
                     text,
-                    "{:<24} {:<10} {:>5} {:>17} {:>11} {:>14} {:>6} {elections:>10}",
+                    "{:<24} {:<10} {:>5} {:>13} {:>17} {:>11} {:>14} {:>6} {:>6} {elections:>10}",
                     scenario.name(),
                     product.name(),
                     runs.len(),
+                    sum(|run| run.disconnected),
                     sum(|run| run.errors_at_others),
                     sum(|run| run.unanswered),
                     sum(|run| run.sessions_lost),
-                    sum(|run| run.stale)
+                    sum(|run| run.stale),
+                    sum(|run| run.exits)
                 );
             }
         }
         text
     }
 
+    fn products(&self) -> impl Iterator<Item = Product> {
+        let all = [Product::ZooKeeper, Product::Baseline, Product::Zkd];
+        all.into_iter().filter(|product| self.runs.iter().any(|run| run.product == *product))
+    }
+
     fn scenarios(&self) -> impl Iterator<Item = Scenario> {
-        Scenario::ALL.into_iter().filter(|scenario| self.runs.iter().any(|run| run.scenario == *scenario))
+        Scenario::all().filter(|scenario| self.runs.iter().any(|run| run.scenario == *scenario))
     }
 
     fn of(&self, product: Product, scenario: Scenario) -> impl Iterator<Item = &Run> {
         self.runs.iter().filter(move |run| run.product == product && run.scenario == scenario)
     }
 
-    /// Fails if zkd had an error that it must never have. ZooKeeper's errors are only reported.
+    /// Fails if zkd had an error that it must never have. The errors of the other servers are only reported.
     pub fn faults(&self) -> Result<()> {
         let faults: Vec<_> =
             self.runs.iter().filter(|run| run.product == Product::Zkd).filter_map(Run::fault).collect();
@@ -243,6 +277,17 @@ mod tests {
         let unanswered = WriterOutcome { unanswered: 1, ..lost(1) };
         assert!(run(Scenario::LeaderRestart, vec![unanswered.clone()]).fault().is_some());
         assert_eq!(run(Scenario::LeaderKill, vec![unanswered]).fault(), None);
+    }
+
+    #[test]
+    fn a_stall_may_cause_no_disconnect_no_error_and_no_exit() {
+        let stall = |outcome| run(Scenario::LeaderDiskStall, vec![writer(0, 1.0), outcome]);
+        let waiting = || writer(1, 6_000.0);
+        assert_eq!(stall(waiting()).fault(), None);
+        let twice = stall(WriterOutcome { connections_lost: 2, ..waiting() });
+        assert!(twice.disconnected == 1 && twice.fault().is_some());
+        assert!(stall(WriterOutcome { refused: 1, ..waiting() }).fault().is_some());
+        assert!(Run { exits: 1, ..stall(waiting()) }.fault().is_some());
     }
 
     #[test]

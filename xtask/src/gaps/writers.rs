@@ -9,6 +9,7 @@ use std::process::{ChildStdin, ChildStdout, Stdio};
 use anyhow::{Context, Result, bail};
 use zke_bench_results::Gaps;
 use zke_kit::process::{Running, attached};
+use zke_kit::stall;
 
 pub struct Writers {
     _process: Running,
@@ -19,8 +20,26 @@ pub struct Writers {
 impl Writers {
     /// Starts the program, and returns when all writers write at each of the servers.
     pub fn start(program: &Path, servers: &[SocketAddr], victim: usize) -> Result<Writers> {
+        Self::start_with(program, servers, victim, &[])
+    }
+
+    /// Like [`Writers::start`], with sessions that must outlast a stall.
+    pub fn start_for_stall(program: &Path, servers: &[SocketAddr], victim: usize) -> Result<Writers> {
+        let options = [
+            format!("--session-timeout-ms={}", stall::SESSION_TIMEOUT.as_millis()),
+            format!("--stall-ms={}", stall::LENGTH.as_millis()),
+        ];
+        Self::start_with(program, servers, victim, &options)
+    }
+
+    fn start_with(
+        program: &Path,
+        servers: &[SocketAddr],
+        victim: usize,
+        options: &[String],
+    ) -> Result<Writers> {
         let mut command = attached();
-        command.arg(program).args(["--victim", &victim.to_string()]);
+        command.arg(program).args(options).args(["--victim", &victim.to_string()]);
         for server in servers {
             command.args(["--server", &server.to_string()]);
         }

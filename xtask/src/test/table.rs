@@ -362,8 +362,9 @@ stages! {
     },
     /// Long: inject faults into real processes, disks and networks: each row of docs/internals/torture.md once.
     Torture: Row {
-        needs: &[MOUNTS], minutes: 5, uses: SERVER,
-        subject: "server/consensus/ server/net/ server/storage/src/ testing/torture/ testing/check/ testing/handle/",
+        needs: &[MOUNTS], minutes: 6, uses: SERVER,
+        subject: "server/consensus/ server/net/ server/storage/src/ testing/torture/ testing/check/ testing/handle/
+            e2e/java/src/main/java/dev/zkensemble/e2e/Latches",
         ignored: &["torture::"],
         work: |run| packages::install_programs(&torture::NEEDS, run.progress).and_then(|()| run.each(2)),
         ..SERVERS
@@ -431,7 +432,7 @@ stages! {
         work: |run| console::run(run.checkout, console::Task::Test, run.progress),
         ..SERVERS
     },
-    /// Long: measure how long writes stop when a member of zkd fails.
+    /// Long: measure how long writes stop when a member of zkd fails, and check that stalls disconnect no client.
     Gaps: Row {
         needs_quiet: true, minutes: 2, uses: SERVER,
         subject: "server/consensus/src/raft server/consensus/src/elections server/consensus/src/leadership
@@ -462,7 +463,7 @@ stages! {
     /// Long: install the Debian package on three hosts with systemd, take over from ZooKeeper, and repair them.
     Hosts: Row {
         needs_quiet: true, needs: &[MOUNTS], minutes: 8,
-        uses: "server/ client/ cli/src/ testing/torture/src/network docs/tasks/",
+        uses: "server/ client/ cli/src/ docs/tasks/",
         subject: "packaging/ cli/tests/hosts server/daemon/src/process/readiness server/zkd/src/commands/disk/directories
             server/zkd/src/commands/disk/recover docs/tasks/systemd docs/tasks/replace-disk-zoo-cfg docs/tasks/recover
             docs/tasks/migrate.md",

@@ -51,6 +51,12 @@ struct Arguments {
     /// The member that the fault affects, counted from 0.
     #[arg(long)]
     victim: usize,
+    /// The session timeout. The default is the smallest that both servers grant with a tick of two seconds.
+    #[arg(long, default_value_t = 4_000)]
+    session_timeout_ms: u16,
+    /// The fault is a stall of this length: wait for its end.
+    #[arg(long)]
+    stall_ms: Option<u64>,
 }
 
 fn main() -> Result<()> {
@@ -72,13 +78,16 @@ async fn run(arguments: &Arguments) -> Result<Gaps> {
     let mut tallies = Vec::new();
     for number in 0..arguments.servers.len() * WRITERS_PER_MEMBER {
         let tally = Rc::new(RefCell::new(Tally::default()));
-        let writer = Writer::new(number, arguments.servers.clone(), Rc::clone(&tally));
+        let writer =
+            Writer::new(number, arguments.servers.clone(), arguments.session_timeout_ms, Rc::clone(&tally));
         tasks.spawn_local(writer.run());
         tallies.push(tally);
     }
     wait_until_steady(&tallies, Duration::ZERO).await.context("not all writers were served at the start")?;
     let victim = arguments.servers[arguments.victim];
-    let mut witness = Witness::new(victim).await.context("cannot open a session at the member to look at")?;
+    let mut witness = Witness::new(victim, arguments.session_timeout_ms)
+        .await
+        .context("cannot open a session at the member to look at")?;
     print_line("ready")?;
 
     expect_command(&mut orders, "fault").await?;
@@ -86,11 +95,15 @@ async fn run(arguments: &Arguments) -> Result<Gaps> {
         tally.borrow_mut().mark(Instant::now());
     }
     print_line("marked")?;
-    wait_until_steady(&tallies, CALM_EARLIEST).await.context("not all writers were served again")?;
-    // Use the node of a writer at another member, because it was written after the fault.
-    let staying = (arguments.victim + 1) % arguments.servers.len();
-    let acknowledged = tallies[staying].borrow().acknowledged();
-    witness.ask(&writer::node(staying), acknowledged).await;
+    let earliest = CALM_EARLIEST + Duration::from_millis(arguments.stall_ms.unwrap_or(0));
+    wait_until_steady(&tallies, earliest).await.context("not all writers were served again")?;
+    // After a stall, the member may be a follower that serves, and such a member may be slightly behind.
+    if arguments.stall_ms.is_none() {
+        // Use the node of a writer at another member, because it was written after the fault.
+        let staying = (arguments.victim + 1) % arguments.servers.len();
+        let acknowledged = tallies[staying].borrow().acknowledged();
+        witness.ask(&writer::node(staying), acknowledged).await;
+    }
     print_line("calm")?;
 
     expect_command(&mut orders, "end").await?;

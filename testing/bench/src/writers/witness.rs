@@ -12,7 +12,7 @@ use zke_client::{ClientError, Message, Reply, new_session};
 use zke_test_client::Connection;
 use zke_wire::{Request, Response};
 
-use crate::writer::{SESSION_TIMEOUT_MS, number_in};
+use crate::writer::number_in;
 
 /// Time limit for a resumed member to answer or to close the connection, after the end of the run.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -24,8 +24,8 @@ pub struct Witness {
 }
 
 impl Witness {
-    pub async fn new(server: SocketAddr) -> Result<Witness, ClientError> {
-        let connection = Connection::open(server, &new_session(SESSION_TIMEOUT_MS), 1).await?;
+    pub async fn new(server: SocketAddr, session_timeout_ms: u16) -> Result<Witness, ClientError> {
+        let connection = Connection::open(server, &new_session(session_timeout_ms.into()), 1).await?;
         Ok(Witness { connection, acknowledged: 0, is_asking: false })
     }
 

@@ -20,12 +20,6 @@ use zke_wire::{Acl, ConnectResponse, ErrorCode, Request, Response, Zxid};
 
 use crate::gap::Gap;
 
-/// The smallest session timeout that both servers grant with a tick of two seconds, so that timeouts occur soon.
-pub const SESSION_TIMEOUT_MS: i32 = 4_000;
-/// Time limit for a reply: two thirds of the session timeout, as in ZooKeeper's client.
-const ANSWER_LIMIT: Duration = Duration::from_millis(2_667);
-/// Time limit for connecting: the session timeout divided by the number of members, as in ZooKeeper's client.
-const OPEN_LIMIT: Duration = Duration::from_millis(1_333);
 /// The pause between writes. The goal is to measure outages, not queues on a machine that is fully
 /// loaded.
 const WRITE_INTERVAL: Duration = Duration::from_millis(1);
@@ -78,6 +72,7 @@ impl Tally {
 pub struct Writer {
     node: String,
     servers: Vec<SocketAddr>,
+    session_timeout_ms: u16,
     /// The member to which the writer is connected, or which it tries next.
     at: usize,
     session: Option<ConnectResponse>,
@@ -89,11 +84,17 @@ pub struct Writer {
 }
 
 impl Writer {
-    pub fn new(number: usize, servers: Vec<SocketAddr>, tally: Rc<RefCell<Tally>>) -> Writer {
+    pub fn new(
+        number: usize,
+        servers: Vec<SocketAddr>,
+        session_timeout_ms: u16,
+        tally: Rc<RefCell<Tally>>,
+    ) -> Writer {
         let at = number % servers.len();
         Writer {
             node: node(number),
             servers,
+            session_timeout_ms,
             at,
             session: None,
             last_zxid: Zxid(0),
@@ -110,7 +111,7 @@ impl Writer {
                 Ok(mut connection) => match self.write(&mut connection).await {
                     Ok(()) => {
                         // If the close fails, the servers expire the session.
-                        let _ = timeout(ANSWER_LIMIT, connection.close()).await;
+                        let _ = timeout(self.answer_limit(), connection.close()).await;
                         return;
                     }
                     Err(lost) => {
@@ -133,15 +134,25 @@ impl Writer {
         }
     }
 
+    /// Time limit for a reply: two thirds of the session timeout, as in ZooKeeper's client.
+    fn answer_limit(&self) -> Duration {
+        2 * self.open_limit()
+    }
+
+    /// Time limit for connecting: a third of the session timeout, as in ZooKeeper's client with three members.
+    fn open_limit(&self) -> Duration {
+        Duration::from_millis(self.session_timeout_ms.into()) / 3
+    }
+
     /// Reconnects the session, or creates one.
     async fn open(&mut self) -> Result<Connection> {
         let request = match &self.session {
             Some(granted) => same_session(granted, self.last_zxid),
-            None => new_session(SESSION_TIMEOUT_MS),
+            None => new_session(self.session_timeout_ms.into()),
         };
         let opening = Connection::open(self.servers[self.at], &request, WINDOW);
         let connection =
-            timeout(OPEN_LIMIT, opening).await.context("the session was not granted in time")??;
+            timeout(self.open_limit(), opening).await.context("the session was not granted in time")??;
         self.session = Some(connection.granted().clone());
         Ok(connection)
     }
@@ -209,7 +220,7 @@ impl Writer {
     }
 
     async fn answer(&mut self, connection: &mut Connection) -> Result<Result<Response, ErrorCode>> {
-        let answered = timeout(ANSWER_LIMIT, next_reply(connection)).await;
+        let answered = timeout(self.answer_limit(), next_reply(connection)).await;
         let answered = answered.context("no answer in time").and_then(|reply| Ok(reply?));
         // After any error, the outcome of a write is unknown, even if the error belongs to another request.
         self.is_in_doubt |= answered.is_err() && self.has_node;
