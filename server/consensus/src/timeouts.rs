@@ -88,14 +88,25 @@ impl Timeouts {
         self.leader_silence_ms() + 1_000
     }
 
+    /// Returns how long a write waits for a silent quorum before Raft may refuse it: nearly until an election. A refused
+    /// write is repeated only after the earlier ones are flushed.
+    pub(crate) fn append_ms(self) -> u64 {
+        self.leader_silence_ms() - 100
+    }
+
+    /// Returns how much longer than others a slow disk can take for an entry: the current flush, and the next one.
+    pub(crate) fn durable_ms(self) -> u64 {
+        2 * self.flush_ms
+    }
+
     /// Returns the time that an election spends on disks: the candidate and then a voter each finish a flush and save a vote.
     pub(crate) fn election_ms(self) -> u64 {
-        4 * self.flush_ms
+        2 * self.durable_ms()
     }
 
     /// Returns the time limit for the answer to a request for a vote. A voter may have to wait for two flushes.
     pub(crate) fn call_ms(self) -> u64 {
-        2_500 + 2 * self.flush_ms
+        2_500 + self.durable_ms()
     }
 
     /// Returns how long a leader holds back proposals before a hand-over, so that a voter can flush its last entry.

@@ -150,7 +150,7 @@ fn a_terminated_member_exits_cleanly_and_keeps_its_data_and_sessions() {
 #[test]
 #[ignore = "mounts file systems of its own, as root: cargo xtask test --all"]
 fn a_leader_whose_disk_hangs_is_replaced_and_exits() {
-    let mut members = Members::start_on_own_disks(3, "");
+    let mut members = Members::start_on_own_disks(3, "syncLimit=1\n");
     let leader = members.leader().unwrap();
     let other = (leader + 1) % 3;
     let (mut client, _) = Raw::connect(members.client(other));
@@ -183,7 +183,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_exits() {
 fn a_single_server_whose_disk_hangs_is_not_ready_until_its_writes_complete() {
     let http = free_ports(1).unwrap()[0];
     let lines = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}\n");
-    let members = Members::start_on_own_disks(1, &lines);
+    let members = Members::start_on_own_disks(1, &(lines + "syncLimit=1\n"));
     let probe = |path: &str| get(SocketAddr::from(([127, 0, 0, 1], http)), path);
     let (mut client, _) = Raw::connect(members.client(0));
     client.call(raw::create("/w", "", 0)).unwrap();

@@ -104,14 +104,15 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    /// Waits until Raft accepts writes, for at most two leases. A refused write would need another round trip from its
+    /// Waits until Raft accepts writes, for a limited time. A refused write would need another round trip from its
     /// origin, and could miss the lease each time.
     async fn wait_for_lease(&self, term: u64) {
-        let deadline = R::Instant::now() + Duration::from_millis(2 * LEADER_LEASE_MS);
-        while self.has_expired_lease(term) && R::Instant::now() < deadline {
+        let begun = R::Instant::now();
+        let limit = || Duration::from_millis(self.core.flushes.timeouts().append_ms());
+        while self.has_expired_lease(term) && begun.elapsed() < limit() {
             // openraft counts the lease from the time of a trigger, so the next heartbeat needs a recent one.
             // Without a quorum, heartbeats must pause, so that another leader can be elected.
-            if !self.core.has_recent_quorum() || self.core.raft.trigger().heartbeat().await.is_err() {
+            if self.core.has_recent_quorum() && self.core.raft.trigger().heartbeat().await.is_err() {
                 return;
             }
             R::sleep(LEASE_POLL).await;

@@ -147,7 +147,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         let commit_index =
             self.core.raft.metrics().borrow_watched().local_committed.map_or(0, |log_id| log_id.index);
         let matched = self.core.matched_unless_silent();
-        self.in_term(term, |state| state.sync.sample(commit_index, &matched));
+        let durable_ms = self.core.flushes.timeouts().durable_ms();
+        self.in_term(term, |state| state.sync.sample(commit_index, &matched, durable_ms));
     }
 
     /// Whether the ensemble has no other member, not even an observer.

@@ -186,11 +186,7 @@ impl<R: AsyncRuntime> ServingState<R> {
             }
             self.has_joined.store(true, Ordering::Relaxed);
         }
-        // A member whose disk hangs receives entries in bursts. It would admit clients and disconnect them again.
-        let has_lagged = self.serving.get() == Serving::No(NotServing::Lagging);
-        let still_hangs =
-            has_lagged && self.core.flushes.without_progress_ms() > self.core.options.timeouts().hang_ms();
-        if !still_hangs && self.lease_holds() {
+        if self.lease_holds() {
             return self.core.replica.summary().is_following().then_some(NotServing::Following);
         }
         Some(if self.has_quorum() { NotServing::Lagging } else { NotServing::NoLease })

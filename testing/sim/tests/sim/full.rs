@@ -220,28 +220,6 @@ fn a_member_that_restarts_with_room_no_longer_counts_as_full() {
     }
 }
 
-/// Such a follower still applies entries, but in bursts, so its lag is sometimes below the limit.
-#[test]
-fn a_follower_whose_disk_hangs_disconnects_its_clients_only_once() {
-    for seed in 0..3 {
-        world::run(seed, move |world| async move {
-            let leader = world.start_with_session(MEMBERS).await;
-            let follower = (leader + 1) % MEMBERS;
-            world.set_flush_time_ms(follower, Some(20_000..20_001));
-            let mut serves = vec![true];
-            for _ in 0..2_000 {
-                world.propose_and_wait(leader, delete("/none")).await;
-                world.sleep(Duration::from_millis(3)).await;
-                serves.push(world.serves(follower));
-            }
-            serves.dedup();
-            assert_eq!(serves, [true, false], "seed {seed}");
-            world.set_flush_time_ms(follower, None);
-            world.wait_serving(follower, 2 * DEADLINE).await;
-        });
-    }
-}
-
 #[test]
 fn a_member_starts_on_a_full_volume() {
     for seed in 0..5 {

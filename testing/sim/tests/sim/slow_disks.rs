@@ -157,8 +157,8 @@ fn a_follower_whose_disk_hangs_keeps_serving_under_many_writes() {
     world::run(0, |world| async move {
         let leader = world.start_with_session(3).await;
         let hung = (leader + 1) % 3;
-        world.hang_disk(hung, Duration::from_secs(8));
-        for number in 0..400 {
+        world.hang_disk(hung, Duration::from_secs(20));
+        for number in 0..800 {
             world.propose(leader, create(format!("/write-{number}")));
             world.sleep(Duration::from_millis(20)).await;
             assert!(world.serves(hung), "after {number} writes");

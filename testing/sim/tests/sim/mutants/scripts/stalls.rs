@@ -34,11 +34,11 @@ fn the_clients_of_a_member_that_is_cut_off_can_move_in_time() {
             let lease = Duration::from_millis(1_340);
             world.sleep(lease).await;
             assert!(client.send(&[Request::Ping]).await);
-            // The lease began up to one interval of its renewals before the cut.
+            // The lease began up to one interval of its renewals before the cut, or at a leader up to 200 ms after it.
             let (hold, interval) = (third.min(Duration::from_secs(10) - lease), Duration::from_millis(400));
             assert!(!client.closes_within(hold - interval).await, "seed {seed}: closed too early");
             assert!(
-                client.closes_within(interval).await,
+                client.closes_within(interval + Duration::from_millis(200)).await,
                 "SES: seed {seed}: not closed in time, or not silently"
             );
             world.sleep(third - interval).await;
