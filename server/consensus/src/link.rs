@@ -311,11 +311,13 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     }
 
     /// Returns how much longer this member waits after its last message from a leader or a candidate: until the voters
-    /// stop refusing their votes, and until a distant candidate has had the time to win.
+    /// stop refusing their votes, and until a distant or slow candidate has had the time to win.
     async fn wait_left(&self) -> Option<Duration> {
-        let last_contact = self.core.query(|state| state.vote_last_modified()).await??;
-        let wait_ms = LEADER_LEASE_MS.max(self.core.leader_round_trip.lock().election_ms());
-        Duration::from_millis(wait_ms).checked_sub(last_contact.elapsed())
+        let (last_contact, vote) =
+            self.core.query(|state| (state.vote_last_modified(), *state.vote_ref())).await?;
+        let disks_ms = if vote.committed { 0 } else { self.core.flushes.timeouts().election_ms() };
+        let wait_ms = LEADER_LEASE_MS.max(self.core.leader_round_trip.lock().election_ms() + disks_ms);
+        Duration::from_millis(wait_ms).checked_sub(last_contact?.elapsed())
     }
 
     /// Checks whether the leader still answers. It may have closed only one stream.
