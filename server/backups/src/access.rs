@@ -75,7 +75,7 @@ impl StoreArgs {
         let read = |path: &Path| {
             fs::read(path).map_err(|error| Error::io(format_args!("read {}", path.display()), &error))
         };
-        let parse = |path: &Path| Keys::parse(&String::from_utf8_lossy(&read(path)?));
+        let parse = |path: &Path| Keys::parse(&read(path)?);
         let variables = env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .filter(|(name, _)| {

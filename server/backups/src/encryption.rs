@@ -10,6 +10,8 @@ use std::sync::Arc;
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use zke_config::encoding::{NotUtf8, decode};
+use zke_config::properties::lines;
 
 use crate::error::{Error, ErrorKind};
 
@@ -34,13 +36,15 @@ pub struct KeysId(pub(crate) u64);
 
 impl Keys {
     /// Reads one secret or public key per line. Empty lines and comments are ignored.
-    pub fn parse(text: &str) -> Result<Keys, Error> {
+    pub fn parse(file: &(impl AsRef<[u8]> + ?Sized)) -> Result<Keys, Error> {
+        let text = decode(file.as_ref(), NotUtf8::Replace)
+            .map_err(|error| Error::new(ErrorKind::WrongKey, format!("cannot read the key file: {error}")))?;
         let invalid = |what: &str| {
             Error::new(ErrorKind::WrongKey, format!("{what} has no age key: use the output of age-keygen"))
         };
         let mut keys =
             Keys { secret: Vec::new(), public: Vec::new(), post_quantum: 0, named: BTreeSet::new() };
-        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        for (number, line) in (1..).zip(lines(&text).map(str::trim)) {
             if let Ok(secret) = line.parse::<x25519::Identity>() {
                 keys.named.insert(secret.to_public().to_string());
                 keys.add_classic(secret);
@@ -208,6 +212,17 @@ mod tests {
         let plain =
             Plaintext::open(Cursor::new(stored.to_vec()), "a", Some(keys)).map_err(|error| error.kind)?;
         io::read_to_string(plain).map_err(|error| Error::io("read", &error).kind)
+    }
+
+    #[test]
+    fn a_key_file_is_read_as_editors_save_it() {
+        let key = x25519::Identity::generate().to_public().to_string();
+        for (mark, end) in [("\u{feff}", "\r\n"), ("", "\r")] {
+            let keys = Keys::parse(&format!("{mark}# backups{end}{key}{end}")).unwrap();
+            assert_eq!(keys.id(), Keys::parse(&key).unwrap().id());
+        }
+        let wide = Vec::from_iter(key.encode_utf16().flat_map(u16::to_le_bytes));
+        assert!(Keys::parse(&wide).err().unwrap().message.contains("UTF-16"));
     }
 
     #[test]

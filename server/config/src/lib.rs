@@ -8,6 +8,7 @@
 //! Pure: the caller reads the files and the environment.
 
 pub mod digest_algorithm;
+pub mod encoding;
 mod follow;
 pub mod java_options;
 pub mod kerberos;
