@@ -44,7 +44,7 @@ pub use entries::owner::Owner;
 pub use entries::proposal::{CorruptProposal, Proposal, Settings};
 pub use entries::subtree_batch::{RestoreBatch, RestoreNode, RestoreRequest};
 pub use migration::builder::{InvalidNode, StateBuilder, is_session_id};
-pub use migration::new_ensemble::{FIRST_INDEX, NewEnsembleError};
+pub use migration::new_ensemble::{FIRST_INDEX, NewEnsembleError, RESTORE_MARGIN};
 pub use migration::stored::StoredNode;
 pub use snapshot::Snapshot;
 pub use snapshot::check::SnapshotCheck;

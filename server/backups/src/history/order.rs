@@ -7,7 +7,7 @@ use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use zke_tree::EPOCH_MARGIN;
+use zke_tree::{EPOCH_MARGIN, RESTORE_MARGIN};
 
 use super::clock::SKEW_MS;
 use super::is_mutant;
@@ -127,7 +127,7 @@ fn by_position(one: &Listed, other: &Listed) -> Option<Ordering> {
 /// A restore begins far above the earlier epochs. That proves nothing alone, because an empty reinstall begins at 1.
 fn by_epoch(one: &Listed, other: &Listed) -> Option<Ordering> {
     let [own, others] = [one.place()?, other.place()?].map(|place| place.zxid.epoch());
-    (own.abs_diff(others) >= EPOCH_MARGIN / 2).then(|| own.cmp(&others))
+    (own.max(others) >= EPOCH_MARGIN && own.abs_diff(others) >= RESTORE_MARGIN / 2).then(|| own.cmp(&others))
 }
 
 /// Whether its ensemble was restored, and it is of a release that lets each restore begin above the earlier ones.

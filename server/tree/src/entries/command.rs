@@ -122,7 +122,7 @@ impl Command {
     }
 }
 
-/// The amount by which the epoch and the term are raised above all known values. Unreachable members of the old
+/// The amount by which an import or a take-over raises the epoch above all known values. Unreachable members of the old
 /// ensemble may still be running. They would need this many elections (18 hours at one per second) to reach the zxids
 /// of the new ensemble.
 pub const EPOCH_MARGIN: u32 = 65_536;

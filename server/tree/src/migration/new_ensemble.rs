@@ -18,11 +18,15 @@ use crate::state::{Scratch, State};
 /// that for its first membership.
 pub const FIRST_INDEX: LogIndex = LogIndex(1);
 
+/// The amount by which a restore or a recovery raises the epoch and the term above all known values. It covers the
+/// elections that have left no trace. Hundreds of margins fit below the epoch 2^21, from which a double cannot hold a zxid.
+pub const RESTORE_MARGIN: u32 = 1_024;
+
 /// The reason why a new ensemble cannot start with a state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NewEnsembleError {
     #[error(
-        "cannot start a new ensemble: epoch {seen} plus {EPOCH_MARGIN} exceeds the maximum of {RAISE_EPOCH_MAX}; \
+        "cannot start a new ensemble: epoch {seen} is too close to the maximum of {RAISE_EPOCH_MAX}; \
          copy the data with a client instead"
     )]
     EpochTooHigh { seen: u64 },
@@ -38,14 +42,17 @@ impl State {
     ///
     /// Sessions are closed as if by their clients, each at a zxid that does not depend on `seen`, so that all
     /// restores of one archive give the same tree. Epoch and term are each set to
-    /// [`EPOCH_MARGIN`] above their current value or `seen`, whichever is higher. `seen` is the highest value that is
-    /// known from other sources.
+    /// at least [`RESTORE_MARGIN`] above their current value and `seen`, which is the highest value that is known from
+    /// other sources.
     ///
     /// # Errors
     /// [`NewEnsembleError`]. The state must not be used afterwards.
     pub fn begin_new_ensemble(&mut self, seen: u64) -> Result<(), NewEnsembleError> {
-        let closing_epoch = self.facts.zxid.epoch().saturating_add(EPOCH_MARGIN);
-        self.begin_with_sessions(seen)?;
+        let own = self.facts.zxid.epoch();
+        let closing_epoch = own.saturating_add(margin_after(own.into()));
+        self.begin_at(seen, |own| {
+            Some(own.checked_add(margin_after(own).into())?.max(seen.checked_add(RESTORE_MARGIN.into())?))
+        })?;
         if self.is_following() {
             return Ok(());
         }
@@ -63,19 +70,23 @@ impl State {
     }
 
     /// Like [`begin_new_ensemble`](Self::begin_new_ensemble), but keeps sessions and their ephemeral nodes: for an ensemble that
-    /// replaces the old one.
+    /// replaces the old one. The old servers may still run, so the margin is [`EPOCH_MARGIN`].
     ///
     /// # Errors
     /// As [`begin_new_ensemble`](Self::begin_new_ensemble).
     pub fn begin_with_sessions(&mut self, seen: u64) -> Result<(), NewEnsembleError> {
+        self.begin_at(seen, |own| own.max(seen).checked_add(EPOCH_MARGIN.into()))
+    }
+
+    /// Begins the new ensemble with the epoch and the term that `raised` returns for the current ones.
+    fn begin_at(&mut self, seen: u64, raised: impl Fn(u64) -> Option<u64>) -> Result<(), NewEnsembleError> {
         self.check_ephemerals()?;
         let (_, Term(term)) = self.facts.applied;
-        let epoch =
-            raised(self.facts.zxid.epoch().into(), seen).filter(|epoch| *epoch <= RAISE_EPOCH_MAX.into());
+        let epoch = raised(self.facts.zxid.epoch().into()).filter(|epoch| *epoch <= RAISE_EPOCH_MAX.into());
         let epoch = epoch.and_then(|epoch| u32::try_from(epoch).ok());
         let too_high =
             NewEnsembleError::EpochTooHigh { seen: seen.max(self.facts.zxid.epoch().into()).max(term) };
-        let (Some(epoch), Some(term)) = (epoch, raised(term, seen)) else { return Err(too_high) };
+        let (Some(epoch), Some(term)) = (epoch, raised(term)) else { return Err(too_high) };
         self.facts.zxid = Zxid::new(epoch, 0);
         self.facts.applied = (FIRST_INDEX, Term(term));
         self.facts.serving = false;
@@ -109,8 +120,10 @@ impl State {
     }
 }
 
-fn raised(own: u64, seen: u64) -> Option<u64> {
-    own.max(seen).checked_add(EPOCH_MARGIN.into())
+/// Returns the margin for the epoch or term of restored data. The first one is larger, because an epoch below
+/// [`EPOCH_MARGIN`] marks an ensemble that has not begun with other data.
+fn margin_after(own: u64) -> u32 {
+    if own < EPOCH_MARGIN.into() { EPOCH_MARGIN } else { RESTORE_MARGIN }
 }
 
 #[cfg(test)]
@@ -197,14 +210,14 @@ mod tests {
 
     #[test]
     fn epoch_and_term_rise_above_the_highest_seen_anywhere() {
-        for (seen, epoch, term) in [(0, 1, 12), (5, 5, 12), (100, 100, 100)] {
+        for (seen, epoch, term) in [(0, 65_537, 65_548), (100, 65_537, 65_548), (70_000, 71_024, 71_024)] {
             let mut state = used();
             state.begin_new_ensemble(seen).expect("there is room");
-            let margin = u64::from(EPOCH_MARGIN);
-            assert_eq!(state.last_zxid().epoch(), epoch + EPOCH_MARGIN);
-            assert_eq!(state.applied().1, Term(term + margin));
+            assert_eq!((state.last_zxid().epoch(), state.applied().1), (epoch, Term(term)));
+            state.begin_new_ensemble(0).expect("there is room");
+            assert_eq!(state.last_zxid().epoch(), epoch + RESTORE_MARGIN);
         }
-        let last = u64::from(RAISE_EPOCH_MAX - EPOCH_MARGIN);
+        let last = u64::from(RAISE_EPOCH_MAX - RESTORE_MARGIN);
         assert_eq!(used().begin_new_ensemble(last), Ok(()));
         for seen in [last + 1, u64::MAX] {
             assert_eq!(used().begin_new_ensemble(seen), Err(NewEnsembleError::EpochTooHigh { seen }));

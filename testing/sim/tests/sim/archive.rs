@@ -83,7 +83,7 @@ fn assert_restored(world: &World, member: usize, header: &ArchiveHeader) {
     let status = world.member(member).status();
     assert_eq!(status.identity.ensemble, Some(OTHER));
     assert_eq!(status.members.keys().copied().collect::<Vec<_>>(), [status.identity.member]);
-    assert!(status.last_zxid.epoch() >= header.zxid.epoch().max(40) + EPOCH_MARGIN);
+    assert!(status.last_zxid.epoch() >= header.zxid.epoch() + EPOCH_MARGIN);
     assert!(status.term.0 > header.last.term + u64::from(EPOCH_MARGIN));
 }
 

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use zke_storage::ArchiveHeader;
-use zke_tree::{EnsembleId, MemberId, State};
+use zke_tree::{EnsembleId, State};
 use zke_wire::Zxid;
 
 use super::Random;
@@ -12,13 +11,14 @@ use super::store::{Backup, Object, Store};
 use crate::archive::Verified;
 use crate::catalog::{Flaw, FlawKind, Listed};
 use crate::encryption::KeysId;
-use crate::history::{Cause, Gap, Lineage, Resumption, Seen, epoch_above, stored_epoch, unneeded};
+use crate::history::epoch::EPOCH_MS;
+use crate::history::{Cause, Gap, Resumption, Seen, epoch_above, stored_epoch};
 use crate::log::{ChainId, Chunk, Note, Pending, Position};
 use crate::manifest::Purpose;
-use crate::retention::{Fate, Retention};
+use crate::retention::Retention;
 
 pub const NAME: &str = "shop/zk";
-const START_MS: i64 = 1_800_000_000_000;
+pub const START_MS: i64 = 1_800_000_000_000;
 const HOUR_MS: i64 = 3_600_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub enum Writers {
     Released,
 }
 
-/// The disasters that have happened. Each excuses some refusals.
+/// The disasters that have happened. Each excuses some refusals, as long as it has an effect.
 #[derive(Debug, Default)]
 pub struct Past {
     pub damage: bool,
@@ -68,8 +68,8 @@ pub struct Past {
     pub weak_evidence: bool,
     /// Whether the newest chain follows a gap, and awaits its backup.
     pub gap: bool,
-    /// Whether one archiver has begun a branch that another one did not need.
-    pub parallel: bool,
+    /// The true time of the last damage.
+    pub damaged_ms: i64,
 }
 
 pub struct World {
@@ -85,6 +85,8 @@ pub struct World {
     pub served: Vec<(i64, TreeId)>,
     /// The trees of each chain, and those that any chunk has had.
     pub archived: HashMap<(String, Zxid), TreeId>,
+    /// The trees that a chain had before a lost file hid a rollback from its archiver.
+    pub replaced: BTreeSet<(ChainId, Zxid, TreeId)>,
     pub in_chunks: BTreeSet<TreeId>,
     pub restores: u64,
     life: usize,
@@ -99,8 +101,8 @@ pub struct World {
     copy: Option<Ensemble>,
     /// The highest zxid that clients have seen, and its ensemble.
     seen: (Zxid, EnsembleId),
-    /// The ensembles whose first epoch came from a right clock.
-    timed: BTreeSet<EnsembleId>,
+    /// The ensembles whose first epoch came from a right clock, with that time and epoch.
+    timed: HashMap<EnsembleId, (i64, u32)>,
 }
 
 impl World {
@@ -118,12 +120,13 @@ impl World {
             store: Store::default(),
             trees,
             seen: (live.end().zxid, live.id),
-            timed: BTreeSet::from([live.id]),
+            timed: HashMap::from([(live.id, (0, 0))]),
             live,
             past: Past { weak_evidence: writers != Writers::Present, ..Past::default() },
             keys: KeysId(1),
             served: vec![(START_MS, 0)],
             archived: HashMap::new(),
+            replaced: BTreeSet::new(),
             in_chunks: BTreeSet::new(),
             restores: 0,
             life: 0,
@@ -259,12 +262,18 @@ impl World {
         let clock_ms = self.clock(Process::Command);
         state.begin_new_ensemble(epoch_above(known, clock_ms)).unwrap();
         let (first, is_right) = (state.last_zxid(), clock_ms == self.now_ms);
-        if first <= self.seen.0 && (has_trace || is_right && self.timed.contains(&self.seen.1)) {
+        // Without a trace, the clock must have counted more epochs than the earlier ensemble has used.
+        let is_passed = self.timed.get(&self.seen.1).is_some_and(|(began_ms, epoch)| {
+            (self.now_ms - began_ms) / EPOCH_MS > i64::from(self.seen.0.epoch() - epoch)
+        });
+        if first <= self.seen.0 && (has_trace || is_right && is_passed) {
             return Err(format!("the zxids begin at {first}, but clients have seen {}", self.seen.0));
         }
         (self.life, self.ids, self.copy) = (self.life + 1, self.ids + 1, None);
         self.live = Ensemble::new(self.ids, state, tree, self.clock(Process::Leader), &mut self.trees);
-        self.timed.extend((is_right && known <= epoch_above(0, clock_ms).max(9)).then_some(self.live.id));
+        if is_right && known <= epoch_above(0, clock_ms).max(9) {
+            self.timed.insert(self.live.id, (self.now_ms, first.epoch()));
+        }
         self.restart("a restore or a recovery");
         Ok(())
     }
@@ -328,7 +337,6 @@ impl World {
                 let first = self.live.page(first, 0).first;
                 let began_ms = self.clock(Process::Member).max(began_min_ms);
                 self.past.gap |= matches!(cause, Cause::First | Cause::Gap(_));
-                self.past.parallel |= matches!(cause, Cause::Gap(_)) && self.archivers[1 - number].is_some();
                 let chain = ChainId { began_ms, random: self.story.len() as u32 };
                 (chain, Position::before(first), Some(Note { branch, keys: self.keys, first }), true)
             }
@@ -354,6 +362,7 @@ impl World {
             if known != point.tree && !self.past.damage {
                 return Err(format!("chain {chain} has two histories at {}", point.zxid));
             }
+            self.replaced.extend((known != point.tree).then_some((chain, point.zxid, known)));
             self.archived.insert((chain.to_string(), point.zxid), point.tree);
         }
         self.now_ms += 1;
@@ -365,27 +374,13 @@ impl World {
         let (id, created_ms) = (self.live.id, self.clock(Process::Backup));
         let stock = self.store.stock(id, self.keys, created_ms);
         let lists = self.writers == Writers::Present && purpose == Purpose::Regular;
-        let page = self.live.page(None, 0);
-        let lineage = Lineage {
-            keys: Some(self.keys),
-            position: Some(Position::before(page.first).after(&page.entries)),
-            seen: lists.then(|| Seen::new(&stock, created_ms, |at| self.live.compare(at))),
-        };
-        let (last, zxid) = (self.live.last(), self.live.end().zxid);
-        let (member, server_version) = (MemberId(1), String::new());
-        let header =
-            ArchiveHeader { ensemble: id, member, last, zxid, created_ms, server_version, spec: None };
-        let path = format!("{id}/{}-{}.zks", self.random.below(100), self.story.len());
-        let sha256 = format!("{:012x}", self.story.len());
-        let listed = Listed {
-            ensemble: Some(NAME.to_owned()),
-            purpose,
-            stored_ms: Some(self.clock(Process::Store)),
-            lineage: Some(lineage).filter(|_| self.writers != Writers::Released),
-            ..listed(Verified { path, size_bytes: 1, sha256, header: header.clone() })
-        };
+        let seen = lists.then(|| Seen::new(&stock, created_ms, |at| self.live.compare(at)));
+        let name = [self.random.below(100), self.story.len()];
+        let mut backup = Backup::new(&mut self.live, name, self.keys, seen, created_ms, self.now_ms);
+        let listed = &mut backup.listed;
+        (listed.purpose, listed.stored_ms) = (purpose, Some(self.clock(Process::Store)));
+        listed.lineage.take_if(|_| self.writers == Writers::Released);
         self.tell(format!("a {purpose:?} backup {} at {:?}", listed.path, self.live.end()));
-        let backup = Backup { listed, header, snapshot: self.live.snapshot(), true_ms: self.now_ms };
         self.store.backups.push(self.object(backup));
         self.past.gap &= purpose != Purpose::Regular;
         self.now_ms += 1;
@@ -395,28 +390,18 @@ impl World {
         let keep_within_ms = self.random.one_in(3).then_some(120_000);
         let (keep_last, include_protected) = (Some(1 + self.random.below(2) as u32), self.random.one_in(4));
         let rules = Retention { keep_last, keep_within_ms, include_protected, ..Retention::default() };
-        let (listing, now_ms) = (self.store.listing(), self.clock(Process::Command));
-        let fates = rules.apply(&listing, now_ms).unwrap();
-        let expired =
-            fates.iter().filter(|(_, fate)| *fate == Fate::Expired).map(|(backup, _)| backup.path.clone());
-        let expired = Vec::from_iter(expired);
+        let now_ms = self.clock(Process::Command);
+        let expired = self.store.expired(&rules, now_ms);
         self.tell(format!("a prune with {keep_last:?} and {keep_within_ms:?} deletes {expired:?}"));
         let promised = self.promised(&rules, &expired)?;
-        self.store.backups.retain(|backup| !expired.contains(&backup.content.listed.path));
-        let (listing, chains) = (self.store.listing(), self.store.chains());
-        for chains in chains.chunk_by(|one, other| one.ensemble == other.ensemble) {
-            let id = chains[0].ensemble;
-            let kept = Vec::from_iter(listing.iter().filter(|backup| backup.is_of(&id.to_string())));
-            for (chain, chunk) in unneeded(chains, &kept, now_ms) {
-                self.store.chunks.remove(&(id, chain, chunk));
-                self.tell(format!("  and {}..{} in {chain}", chunk.name.first, chunk.name.end.next));
-            }
+        for (chain, chunk) in self.store.prune(&expired, now_ms) {
+            self.tell(format!("  and {}..{} in {chain}", chunk.name.first, chunk.name.end.next));
         }
         self.check_promised(promised)
     }
 
     fn damage(&mut self) {
-        self.past.damage = true;
+        (self.past.damage, self.past.damaged_ms) = (true, self.now_ms);
         let chunk = self.random.pick(&Vec::from_iter(self.store.chunks.keys().copied())).copied();
         let at = self.random.below(self.store.backups.len().max(1));
         let (kind, backups) = (self.random.below(8), &mut self.store.backups);

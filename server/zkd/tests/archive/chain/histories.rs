@@ -92,7 +92,7 @@ fn a_restore_begins_above_the_epochs_of_the_destination_and_of_the_replaced_dire
     let alone = scene.temp.path().join("alone.zks");
     fs::copy(&first, &alone).unwrap();
     assert!(restore(text(&alone), "zk", &[]) > high);
-    // Without a trace, the clock has counted the seconds since 2026.
-    let seconds = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs().saturating_sub(1_767_225_600);
-    assert!((seconds..high).contains(&restore(text(&alone), "new", &[])));
+    // Without a trace, the clock has counted one epoch in ten minutes since 2026, and a double holds each zxid.
+    let count = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs().saturating_sub(1_767_225_600) / 600;
+    assert!((65_536 + count..1 << 21).contains(&restore(text(&alone), "new", &[])));
 }
