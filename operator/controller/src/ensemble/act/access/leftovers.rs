@@ -1,8 +1,9 @@
 //! Deletes the copies of passwords and keys after their feature has left the spec. A revert creates them again.
 //!
-//! The CA of the users stays, because their certificates must still be valid after a revert. A user's Secret is never deleted.
+//! The CA of the users stays, because their certificates must still be valid after a revert. The ConfigMap with the
+//! CA stays too: it is public, and workloads without a pod, such as CronJobs, may mount it. A user's Secret is never deleted.
 
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
@@ -15,18 +16,15 @@ use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::ownership::is_owned;
 
-/// The fields of a pod whose value names a Secret or a ConfigMap.
-const REFERENCES: [&str; 6] =
-    ["secret", "secretRef", "secretKeyRef", "configMap", "configMapRef", "configMapKeyRef"];
+/// The fields of a pod whose value names a Secret.
+const REFERENCES: [&str; 3] = ["secret", "secretRef", "secretKeyRef"];
 
 /// Returns whether nothing is left. Call this when all members run the spec. A failure stops nothing else.
 pub async fn delete(client: &Client, ensemble: &Ensemble) -> bool {
-    let (names, tls) = (&ensemble.names, ensemble.client_tls());
+    let names = &ensemble.names;
     let all = async {
-        let access = ensemble.has_access()
-            || delete_unused::<Secret>(client, ensemble, &names.access_secret()).await?;
-        let trust = tls.is_some() || delete_unused::<ConfigMap>(client, ensemble, &names.trust()).await?;
-        Ok::<_, Error>(delete_issued(client, ensemble).await? && access && trust)
+        let access = ensemble.has_access() || delete_unused(client, ensemble, &names.access_secret()).await?;
+        Ok::<_, Error>(delete_issued(client, ensemble).await? && access)
     };
     all.await.unwrap_or_else(|error| {
         tracing::warn!(
@@ -61,8 +59,8 @@ async fn delete_issued(client: &Client, ensemble: &Ensemble) -> Result<bool, Err
     Ok(true)
 }
 
-async fn delete_unused<K: Object>(client: &Client, ensemble: &Ensemble, name: &str) -> Result<bool, Error> {
-    let Some(found) = own::<K>(client, ensemble, name).await? else { return Ok(true) };
+async fn delete_unused(client: &Client, ensemble: &Ensemble, name: &str) -> Result<bool, Error> {
+    let Some(found) = own::<Secret>(client, ensemble, name).await? else { return Ok(true) };
     if is_mounted(client, &ensemble.names.namespace, name).await? {
         return Ok(false);
     }
@@ -78,7 +76,7 @@ async fn own<K: Object>(client: &Client, ensemble: &Ensemble, name: &str) -> Res
     }
 }
 
-/// Whether any pod of the namespace still needs the object. Applications mount the CA, and could not restart without it.
+/// Whether any pod of the namespace still needs the Secret, and could not restart without it.
 async fn is_mounted(client: &Client, namespace: &str, name: &str) -> Result<bool, Error> {
     let needs = |pod: &Pod| {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());

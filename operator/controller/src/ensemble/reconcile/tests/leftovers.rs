@@ -27,7 +27,8 @@ const FIXED: [&str; 10] = [
 ];
 
 /// The objects that may stay or differ, each with the reason.
-const KEPT: [(&str, &str); 3] = [
+const KEPT: [(&str, &str); 4] = [
+    ("configmaps/zk-trust", "it is public, and a CronJob that mounts it has no pod between its runs"),
     ("secrets/zk-users-ca", "the certificates of users must still be valid after a revert"),
     (
         "persistentvolumeclaims/",
@@ -146,7 +147,7 @@ async fn a_field_that_is_removed_again_leaves_nothing_behind() {
 async fn keys_stay_while_a_pod_mounts_them_and_a_revert_creates_them_again() {
     let secure =
         json!({"tls": {"client": {"mode": "Required"}}, "auth": {"usersSecretRef": {"name": "given"}}});
-    let volume = json!({"name": "ca", "configMap": {"name": "zk-trust"}});
+    let volume = json!({"name": "keys", "secret": {"secretName": "zk-access"}});
     let application = json!({"spec": {"containers": [], "volumes": [volume]}});
     let [with, without] = Box::pin(running(json!({})).await.with_and_without(secure.clone())).await;
     let has = |cluster: &Cluster| {
@@ -154,18 +155,18 @@ async fn keys_stay_while_a_pod_mounts_them_and_a_revert_creates_them_again() {
     };
     assert_eq!(
         [has(&with), has(&without), has(&without.with_spec(secure).settled().await)],
-        [[true; 2], [false; 2], [true; 2]]
+        [[true; 2], [false, true], [true; 2]]
     );
 
-    let trust = "configmaps/zk-trust";
+    let access = "secrets/zk-access";
     let mounted = without
-        .with(trust, with.store.objects[trust].clone())
+        .with(access, with.store.objects[access].clone())
         .with("pods/application", application)
         .after(2)
         .await;
-    assert_eq!(has(&mounted), [false, true]);
+    assert_eq!(has(&mounted), [true; 2]);
     assert_eq!(
         has(&mounted.with("pods/application", json!({"status": {"phase": "Succeeded"}})).after(1).await),
-        [false; 2]
+        [false, true]
     );
 }
