@@ -9,6 +9,7 @@ pub mod claims;
 pub mod destination;
 mod eviction;
 pub mod finding;
+mod lost_pod;
 pub mod memory;
 pub mod objects;
 pub mod obstacle;

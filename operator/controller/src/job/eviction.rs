@@ -7,17 +7,15 @@ use k8s_openapi::api::batch::v1::{
     Job, PodFailurePolicy, PodFailurePolicyOnPodConditionsPattern, PodFailurePolicyRule,
 };
 
-/// The annotations that keep Karpenter and the Cluster Autoscaler from removing the node.
-const KEEP_NODE: [(&str, &str); 2] =
-    [("karpenter.sh/do-not-disrupt", "true"), ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false")];
+/// The annotation that keeps Karpenter from removing the node. The Cluster Autoscaler's `safe-to-evict` is not set, because
+/// GKE Autopilot starts a node for each pod that has it.
+const KEEP_NODE: &str = "karpenter.sh/do-not-disrupt";
 
 pub fn protected(job: &Job) -> Job {
     let mut job = job.clone();
     let spec = job.spec.get_or_insert_default();
     let annotations = spec.template.metadata.get_or_insert_default().annotations.get_or_insert_default();
-    for (key, value) in KEEP_NODE {
-        annotations.entry(key.to_owned()).or_insert_with(|| value.to_owned());
-    }
+    annotations.entry(KEEP_NODE.to_owned()).or_insert_with(|| "true".to_owned());
     // Clients wait for a safety backup, so it has no retries, and must end at its first failure.
     if spec.backoff_limit > Some(0) {
         let disrupted = PodFailurePolicyOnPodConditionsPattern {
@@ -48,7 +46,7 @@ mod tests {
                 serde_json::from_value(json!({"spec": {"backoffLimit": retries, "template": own}})).unwrap();
             let spec = json!(protected(&job).spec);
             assert_eq!(spec["podFailurePolicy"]["rules"][0]["action"], action);
-            let expected = json!({"karpenter.sh/do-not-disrupt": "false", "cluster-autoscaler.kubernetes.io/safe-to-evict": "false"});
+            let expected = json!({"karpenter.sh/do-not-disrupt": "false"});
             assert_eq!(spec["template"]["metadata"]["annotations"], expected);
         }
     }

@@ -8,7 +8,7 @@ use kube::{Api, Client, ResourceExt};
 use zke_api::{NAME_LABEL, Restore, StoredArchive, ZkBackup, ZkEnsemble};
 
 use crate::error::Error;
-use crate::job::{CONTAINER, eviction};
+use crate::job::{CONTAINER, eviction, lost_pod};
 use crate::kubernetes::apply::post_params;
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
@@ -20,11 +20,14 @@ pub async fn job(client: &Client, namespace: &str, name: &str) -> Result<Option<
     jobs.get_opt(name).await.map_err(Error::kubernetes("reading the Job"))
 }
 
+/// Returns the pods of a Job, and removes those that are [lost](lost_pod), so that no observer of a Job waits for them.
 pub async fn pods(client: &Client, job: &Job) -> Result<Vec<Pod>, Error> {
     let pods: Api<Pod> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
     let selector = format!("batch.kubernetes.io/controller-uid={}", job.uid().unwrap_or_default());
     let found = pages::read(&pods, &ListParams::default().labels(&selector)).await;
-    Ok(found.map_err(Error::kubernetes("listing the Job's pods"))?.items)
+    let found = found.map_err(Error::kubernetes("listing the Job's pods"))?.items;
+    Box::pin(lost_pod::remove_all(&pods, job, &found)).await;
+    Ok(found)
 }
 
 /// The pod of a member.

@@ -2,6 +2,7 @@
 
 mod latest;
 mod log;
+mod lost_pod;
 mod moment;
 mod recovery_point;
 
