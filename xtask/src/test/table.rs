@@ -402,7 +402,8 @@ stages! {
         needs: &[SEAWEED, Packages], minutes: 12,
         uses: "server/zkd/src/commands",
         subject: "server/backups/ server/zkd/tests/archive/bucket server/zkd/src/commands/backups/archive_log",
-        ignored: &["zkd::archive::bucket::a_backup_in_azure", "zkd::archive::bucket::chain::"],
+        ignored: &["zkd::archive::bucket::a_backup_in_azure", "zkd::archive::bucket::chain::",
+            "zkd::archive::bucket::token_service::"],
         work: work::stores,
         ..SERVERS
     },

@@ -3,13 +3,14 @@
 //! The identity of the pod or machine is used only if no variable for keys is set, not even an empty one.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::env;
+use std::time::{Duration, Instant};
 
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::{AzureAccessKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::multipart::MultipartStore;
-use object_store::{BackoffConfig, Certificate, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, Certificate, ClientOptions, CredentialProvider, ObjectStore, RetryConfig};
 
 use super::failure;
 use crate::access::Access;
@@ -29,6 +30,22 @@ const RETRY: RetryConfig = RetryConfig {
     // This time counts from the start of a download, which can take hours.
     retry_timeout: Duration::MAX,
 };
+
+/// The time for which a token service is tried again. On a new node, it can start later than the pod.
+const IDENTITY_WAIT: Duration = Duration::from_secs(60);
+const IDENTITY_PAUSE: Duration = Duration::from_secs(1);
+/// The variables that name a token service, or the token to send to one.
+const IDENTITY_VARIABLES: [&str; 9] = [
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_METADATA_ENDPOINT",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AZURE_AUTHORITY_HOST",
+    "AZURE_FEDERATED_TOKEN_FILE",
+    "AZURE_MSI_ENDPOINT",
+    "GCE_METADATA_HOST",
+    "GCE_METADATA_IP",
+];
 
 /// The addresses at which a pod or machine gets its identity. A proxy cannot reach them, and must not see the tokens.
 const NOT_THROUGH_PROXY: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
@@ -89,7 +106,7 @@ async fn s3(bucket: &str, access: &Access) -> Result<Box<dyn Client>, Error> {
         }
     }
     let client = builder.with_bucket_name(bucket).with_retry(RETRY).build().map_err(invalid)?;
-    client.credentials().get_credential().await.map_err(|error| S3.no_identity(&error))?;
+    S3.log_in(client.credentials().as_ref(), access).await?;
     Ok(Box::new(client))
 }
 
@@ -108,7 +125,7 @@ async fn azure(container: &str, access: &Access) -> Result<Box<dyn Client>, Erro
         }
     }
     let client = builder.with_container_name(container).with_retry(RETRY).build().map_err(invalid)?;
-    client.credentials().get_credential().await.map_err(|error| AZURE.no_identity(&error))?;
+    AZURE.log_in(client.credentials().as_ref(), access).await?;
     Ok(Box::new(client))
 }
 
@@ -126,7 +143,7 @@ async fn gcs(bucket: &str, access: &Access) -> Result<Box<dyn Client>, Error> {
     let malformed =
         |_| GCS.no_keys("the key or the file with the credentials is not the JSON of a service account");
     let client = builder.with_bucket_name(bucket).with_retry(RETRY).build().map_err(malformed)?;
-    client.credentials().get_credential().await.map_err(|error| GCS.no_identity(&error))?;
+    GCS.log_in(client.credentials().as_ref(), access).await?;
     Ok(Box::new(client))
 }
 
@@ -174,11 +191,28 @@ impl Names {
         Ok(settings)
     }
 
-    fn no_identity(&self, error: &object_store::Error) -> Error {
-        self.no_keys(&format!(
-            "the identity of this pod or machine is not available ({})",
-            failure::detail(error)
-        ))
+    /// Gets the credentials. It waits only where a token service is expected: elsewhere, the keys were probably forgotten.
+    async fn log_in<T>(
+        &self,
+        provider: &dyn CredentialProvider<Credential = T>,
+        access: &Access,
+    ) -> Result<(), Error> {
+        let is_expected = env::var_os("KUBERNETES_SERVICE_HOST").is_some()
+            || IDENTITY_VARIABLES.iter().any(|name| access.variable(name).is_some());
+        let begun = Instant::now();
+        loop {
+            let Err(error) = provider.get_credential().await else { return Ok(()) };
+            let detail = failure::detail(&error);
+            let denial =
+                self.no_keys(&format!("the identity of this pod or machine is not available ({detail})"));
+            if !failure::is_temporary(&error) {
+                return Err(denial);
+            }
+            if !is_expected || begun.elapsed() >= IDENTITY_WAIT {
+                return Err(Error::new(ErrorKind::StoreUnreachable, denial.message));
+            }
+            tokio::time::sleep(IDENTITY_PAUSE).await;
+        }
     }
 
     fn no_keys(&self, problem: &str) -> Error {

@@ -5,6 +5,7 @@
 use std::iter::successors;
 
 use object_store::RetryError;
+use object_store::client::{HttpError, HttpErrorKind};
 
 use crate::error::ErrorKind;
 
@@ -36,7 +37,7 @@ pub(super) fn classify(error: &object_store::Error) -> (ErrorKind, String) {
         Some((_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException")) => wrong_region,
         _ if matches!(error, object_store::Error::NotFound { .. }) => (NotFound, "it does not exist"),
         Some((404, _)) => (NotFound, "it does not exist"),
-        Some((408 | 429 | 500.., _)) => (StoreUnreachable, "the store is not available; try again later"),
+        Some(_) if is_temporary(error) => (StoreUnreachable, "the store is not available; try again later"),
         Some(_) => (IoFailed, "the store refused the request"),
         // The library has no public types for the next two errors.
         None if detail.contains("redirect without LOCATION") => wrong_region,
@@ -46,6 +47,16 @@ pub(super) fn classify(error: &object_store::Error) -> (ErrorKind, String) {
         None => (StoreUnreachable, "the store sent no valid answer; check the endpoint and the network"),
     };
     (kind, format!("{advice} ({detail})"))
+}
+
+/// Whether a server was overloaded or has not answered. A missing file or a malformed answer is not temporary.
+pub(super) fn is_temporary(error: &object_store::Error) -> bool {
+    match answer(error) {
+        Some((status, _)) => matches!(status, 408 | 429 | 500..),
+        None => causes(error)
+            .filter_map(|cause| cause.downcast_ref::<HttpError>())
+            .any(|cause| !matches!(cause.kind(), HttpErrorKind::InvalidRequest | HttpErrorKind::Decode)),
+    }
 }
 
 /// Returns the status and code of the answer, or else the innermost cause.

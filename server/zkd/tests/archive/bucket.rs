@@ -7,6 +7,7 @@ mod google;
 mod policies;
 mod proxy;
 mod rebuild;
+mod token_service;
 
 use std::fs;
 use std::process::Command;

@@ -10,6 +10,8 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use zke_kit::stores::signed_request;
 use zke_test_ca::{Certified, for_hosts};
 
+const ANY_PORT: &str = "127.0.0.1:0";
+
 /// A request or an answer.
 pub struct Message {
     /// The first line and the headers, without the empty line.
@@ -84,7 +86,11 @@ pub struct Proxy {
 
 impl Proxy {
     pub fn start(answer: impl FnMut(Message) -> Option<Message> + Send + 'static) -> Proxy {
-        Proxy::listen("http", |stream| stream, answer)
+        Proxy::start_at(ANY_PORT, answer)
+    }
+
+    pub fn start_at(address: &str, answer: impl FnMut(Message) -> Option<Message> + Send + 'static) -> Proxy {
+        Proxy::listen("http", address, |stream| stream, answer)
     }
 
     /// Also returns the CA in PEM format.
@@ -94,15 +100,16 @@ impl Proxy {
         let config = ServerConfig::builder().with_no_client_auth();
         let config = Arc::new(config.with_single_cert(vec![leaf.der().clone()], leaf.key_der()).unwrap());
         let secure = move |stream| StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
-        (Proxy::listen("https", secure, answer), ca.pem())
+        (Proxy::listen("https", ANY_PORT, secure, answer), ca.pem())
     }
 
     fn listen<S: Read + Write>(
         scheme: &str,
+        address: &str,
         wrap: impl Fn(TcpStream) -> S + Send + 'static,
         mut answer: impl FnMut(Message) -> Option<Message> + Send + 'static,
     ) -> Proxy {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = TcpListener::bind(address).unwrap();
         let (address, stop) = (listener.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
         let stopped = stop.clone();
         let thread = thread::spawn(move || {
