@@ -1,5 +1,9 @@
 //! Breaks the backups of an ensemble, and compares its recovery point with a real rebuild in another namespace.
 
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::backups::why;
@@ -8,6 +12,7 @@ use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::network::HOST;
 use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
+use zke_kit::program::Program;
 use zke_kit::stores::{SECRET_KEY, Store};
 use zke_kit::wait::wait_for;
 
@@ -41,6 +46,19 @@ impl Scene {
 
     fn patch(&self, object: &str, patch: &Value) -> Result<()> {
         self.original.run(&format!("patch {object} --type=merge --patch={patch}")).map(drop)
+    }
+
+    fn set_timetable(&self, timetable: &str) -> Result<()> {
+        // The command line is split at spaces.
+        let patch = json!({"spec": {"schedule": timetable}}).to_string().replace(' ', r"\u0020");
+        self.original.run(&format!("patch zkbs/rare --type=merge --patch={patch}")).map(drop)
+    }
+
+    fn successful_backups(&self) -> Result<BTreeSet<String>> {
+        let list = self.original.get("zkbackups")?;
+        let all = list["items"].as_array().into_iter().flatten();
+        let successful = all.filter(|backup| backup["status"]["phase"] == "Succeeded");
+        Ok(successful.map(|backup| text(&backup["metadata"]["name"]).to_owned()).collect())
     }
 
     /// Waits for a state with this source or reason, and returns the ZkEnsemble.
@@ -171,4 +189,36 @@ fn a_rebuild_after_a_hibernation_under_load_has_every_acknowledged_write() -> Re
         ensure!(point["time"] == copy["status"]["origin"]["backup"]["time"], "{point:#}");
         Ok(Some(()))
     })
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn the_recovery_point_follows_steady_writes_through_two_scheduled_backups() -> Result<()> {
+    const AGE_MAX: Duration = Duration::from_secs(180);
+    let scene = Scene::new("steady-point")?;
+    let ensemble = Ensemble::existing(&scene.original, "zk");
+    let mut writer = ensemble.start_writer("/steady")?;
+    let mut expect_recent_point = || {
+        sleep(Duration::from_secs(3));
+        writer.wait_for_writes(1)?;
+        let ago = format!("--date={} seconds ago", AGE_MAX.as_secs());
+        let oldest = Program::new("date").args(["--utc", &ago, "+%FT%TZ"]).output()?;
+        let point = ensemble.object()?["status"]["recoveryPoint"].take();
+        ensure!(text(&point["time"]) >= oldest.trim(), "the recovery point is before {oldest}: {point:#}");
+        Ok(())
+    };
+
+    let (earlier, begun) = (scene.successful_backups()?, Instant::now());
+    scene.set_timetable("* * * * *")?;
+    while scene.successful_backups()?.difference(&earlier).count() < 2 {
+        ensure!(begun.elapsed() < 2 * READY_LIMIT, "the schedule has not made two backups");
+        expect_recent_point()?;
+    }
+    // Further backups would hide a point that stays at the last one.
+    scene.set_timetable("0 0 29 2 *")?;
+    let end = Instant::now() + AGE_MAX + Duration::from_secs(10);
+    while Instant::now() < end {
+        expect_recent_point()?;
+    }
+    scene.expect("Known", "Log").map(drop)
 }

@@ -242,7 +242,7 @@ stages! {
     },
     /// Long: test restores in place and from a bucket on the local Kubernetes.
     Restores: Row {
-        needs: &[SEAWEED, KUBERNETES], minutes: 12,
+        needs: &[SEAWEED, KUBERNETES], minutes: 17,
         subject: "operator/plan/src/restore operator/controller/src/restore operator/controller/src/job
             operator/controller/src/ensemble/initial_data cli/src/operate/restore server/backups/ server/daemon/src/admin
             server/zkd/src/commands/backups/restore server/zkd/src/commands/backups/subtree

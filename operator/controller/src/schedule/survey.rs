@@ -169,10 +169,18 @@ fn is_due(
     // A period is listed only after the log has reached its backup, which is usually at the next chunk.
     let unlisted = observation.log.chain_without_period(schedule);
     let base = success.filter(|start| unlisted.is_some_and(|chain| start.0 >= chain.since.0));
-    let interval =
-        base.map_or(interval, |start| (now.duration_since(start.0) / 2).clamp(UNTIL_LISTED, interval));
+    let interval = base
+        .max(backup_without_chain(last, observation))
+        .map_or(interval, |start| (now.duration_since(start.0) / 2).clamp(UNTIL_LISTED, interval));
     now.duration_since(last.time.0).abs() >= interval
         || !removes && success.max(any_success).is_some_and(|time| time.0 > last.time.0)
+}
+
+/// Returns the time of the latest backup, if the listing has found no chain for it, but the archiver has passed it. The
+/// reports of the archiver advance the recovery point only for a listed chain.
+fn backup_without_chain<'a>(last: &'a Survey, observation: &Observation) -> Option<&'a Time> {
+    let (finding, chain) = (&last.rebuild.as_ref()?.log, observation.log.chain()?);
+    finding.time.as_ref().filter(|time| finding.chain.is_none() && chain.until > **time)
 }
 
 /// Whether the archive of a hibernating ensemble has its final end.

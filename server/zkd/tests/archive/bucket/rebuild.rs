@@ -35,6 +35,15 @@ fn a_survey_says_what_a_rebuild_would_get_with_a_key() {
     assert_eq!(found["log"]["restores"]["zxid"], scene.replay("latest", &[]).report["replay"]["zxid"]);
     assert_ne!(found["log"]["restores"]["zxid"], found["backup"]["restores"]["zxid"]);
     assert_eq!(found["log"]["restores"]["timeMs"].as_i64().unwrap(), latest["latest"]["logUntilMs"]);
+
+    // No chunk has reached this backup yet.
+    scene.write(1);
+    let mut second = scene.command(&["backup", "--socket", text(&socket), "--name=m", "--to", &scene.to]);
+    assert!(second.args(["--backup-key-file=public", "--of=apps/zk"]).status().unwrap().success());
+    let early = rebuild("secret");
+    assert_eq!(early["log"]["restores"]["zxid"], early["backup"]["restores"]["zxid"]);
+    assert_eq!(early["log"]["restores"]["chain"], found["log"]["restores"]["chain"]);
+
     for (name, content) in [("other", OTHER_KEY), ("malformed", "key")] {
         fs::write(scene.temp.path().join(name), content).unwrap();
     }

@@ -31,7 +31,7 @@ pub(super) fn examine(
         Ok((None, _)) => return both(Prospect::NoBackup),
         Err(error) => return both(fails(error.into())),
     };
-    let backup = open(destination, chosen, &access).map_or_else(fails, |()| restores(chosen));
+    let backup = open(destination, chosen, &access).map_or_else(fails, |()| restores(chosen, None));
     if !matches!(destination.location, Location::Url(_)) || access.keys.is_none() {
         return both(backup);
     }
@@ -55,7 +55,14 @@ fn replay(location: &Location, of: &str, access: &Access) -> Outcome<Prospect> {
     let mut past = Past::open(location, Some(of), access, &|_| {})?;
     let plan = past.plan(Moment::Latest, Duration::ZERO)?;
     past.probe(&plan)?;
-    let Some(period) = plan.period else { return Ok(restores(&plan.base)) };
+    let Some(period) = plan.period else {
+        // The log reaches a new backup only with its next chunk, but the backup has recorded which chain leads to it.
+        let seen = plan.base.lineage.as_ref().and_then(|lineage| lineage.seen.as_ref());
+        return Ok(restores(
+            &plan.base,
+            seen.and_then(|seen| seen.continued.first()).map(ToString::to_string),
+        ));
+    };
     Ok(Prospect::Restores {
         path: plan.base.path,
         chain: Some(period.chain.to_string()),
@@ -64,9 +71,9 @@ fn replay(location: &Location, of: &str, access: &Access) -> Outcome<Prospect> {
     })
 }
 
-fn restores(backup: &Listed) -> Prospect {
+fn restores(backup: &Listed, chain: Option<String>) -> Prospect {
     let zxid = backup.artifact.as_ref().map(|artifact| artifact.zxid.clone()).unwrap_or_default();
-    Prospect::Restores { path: backup.path.clone(), chain: None, time_ms: backup.created_ms, zxid }
+    Prospect::Restores { path: backup.path.clone(), chain, time_ms: backup.created_ms, zxid }
 }
 
 fn fails(failure: Box<Failure>) -> Prospect {

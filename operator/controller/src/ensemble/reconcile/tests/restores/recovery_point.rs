@@ -140,3 +140,17 @@ async fn an_archive_that_lacks_the_last_writes_of_a_hibernated_ensemble_is_repor
         assert_eq!(listed.with(ENSEMBLE, json!({"status": {"lastZxid": zxid}})).point().await, expected);
     }
 }
+
+#[tokio::test]
+async fn a_listing_without_a_chain_is_repeated_after_the_archiver_has_passed_its_backup() {
+    let good = good().await;
+    let ago = |seconds| (Timestamp::now() - SignedDuration::from_secs(seconds)).to_string();
+    for (chain, backup_s, listed_s, jobs) in
+        [(None, 40, 35, 1), (Some("c1"), 40, 35, 0), (None, -600, 35, 0), (None, 3_600, 35, 0)]
+    {
+        let listed =
+            json!({"time": ago(listed_s), "rebuild": {"log": {"chain": chain, "time": ago(backup_s)}}});
+        let next = good.with(SCHEDULE, json!({"status": {"destination": listed}})).scheduled().await;
+        assert_eq!(next.count("jobs/"), jobs, "{chain:?} {backup_s}");
+    }
+}
