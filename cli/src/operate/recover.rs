@@ -15,7 +15,7 @@ use crate::reach::Target;
 use crate::reach::cluster::Managed;
 
 const WARNING: &str = "Nothing was changed. A recovery ends all sessions, and loses the writes that only the lost members had.\n\
-    Recover only if those members cannot come back.\n";
+    Recover only if those members cannot come back. You must restart all applications afterwards.\n";
 
 #[derive(Args)]
 pub struct Recover {

@@ -96,7 +96,7 @@ struct NewEnsemble {
 #[command(next_help_heading = "In place")]
 #[group(requires = "in_place", conflicts_with_all = ["to", "path"])]
 struct InPlace {
-    /// Replace all data of the ensemble, after a safety backup. Its name, certificates and users stay. All sessions end
+    /// Replace all data of the ensemble, after a safety backup. Its name, certificates and users stay. All sessions end, and applications must restart
     #[arg(long, group = "mode")]
     in_place: bool,
     /// The destination of the safety backup [default: that of the backup]

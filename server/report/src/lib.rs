@@ -15,6 +15,10 @@ pub use self::reason::Reason;
 pub use self::subtree::Subtree;
 pub use self::survey::{Period, Prospect, Rebuild, Survey};
 
+/// The advice after each restore of the whole tree and each recovery.
+pub const RESTART_ADVICE: &str = "Restart all applications that have used the earlier data: the versions of znodes can be lower \
+    now, and a running application may ignore them";
+
 /// Maximum size of a report. Kubernetes truncates a container's termination message at 4096 bytes.
 const BYTES_MAX: usize = 4_000;
 

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal as _};
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use zke_api::ZkRestore;
+use zke_report::RESTART_ADVICE;
 
 use super::request::Request;
 use super::{Origin, Restore, print_manifest};
@@ -52,7 +53,11 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
         "name": request.name, "finished": true,
         "ensembleID": status["ensembleID"], "safetyBackup": status["safetyBackup"], "wayBack": way_back,
     });
-    done(format, result, &format!("{} serves the data of {}\n{advice}", managed.name, asked.data()))
+    done(
+        format,
+        result,
+        &format!("{} serves the data of {}\n{RESTART_ADVICE}.\n{advice}", managed.name, asked.data()),
+    )
 }
 
 /// Returns `namespace/name` of the ensemble that was backed up, if it is known.
@@ -118,7 +123,8 @@ fn confirm(Managed { name, cluster, .. }: &Managed, asked: &Restore) -> Result<(
         false => "The present data is backed up first.",
     };
     output::note(&format!(
-        "This replaces all data of {}/{name} with {}, and ends all sessions. {safety}",
+        "This replaces all data of {}/{name} with {}, and ends all sessions. {safety}\n\
+         You must restart all applications afterwards. To undo a mistake without that, restore a subtree with --path.",
         cluster.namespace,
         asked.data()
     ));

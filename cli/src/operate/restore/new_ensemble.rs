@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use zke_api::{ExtraMetadata, NAME_LABEL, RESTORED_FROM_ANNOTATION, RecordedSpec, ZkEnsemble, ZkUser};
+use zke_report::RESTART_ADVICE;
 
 use super::needs::{Need, needs};
 use super::spec::{Draft, Sources};
@@ -40,7 +41,10 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Fo
     let poll = async || {
         let state = readiness(&cluster.get::<ZkEnsemble>(name).await?)?;
         Ok(state.map_break(|()| {
-            format!("{name} serves the data of {} at the Service {name}-client", asked.data())
+            format!(
+                "{name} serves the data of {} at the Service {name}-client\n{RESTART_ADVICE}.",
+                asked.data()
+            )
         }))
     };
     asked.wait.follow(name, &output::progress("restoring", None), format, poll).await

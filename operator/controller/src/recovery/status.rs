@@ -11,6 +11,7 @@ use zke_api::{
     Candidate, Recovered, RecoveryPhase, ZkEnsemble, ZkEnsembleStatus, ZkRecovery, ZkRecoverySpec,
     ZkRecoveryStatus, condition,
 };
+use zke_report::RESTART_ADVICE;
 
 use crate::kubernetes::conditions::{Progress, set_progress};
 use crate::model::restores::end_of_wait;
@@ -139,7 +140,7 @@ fn describe(Recovered { survivor, log, lost_entries, .. }: &Recovered) -> String
         lost => format!("At least {lost} later log entries are lost"),
     };
     format!(
-        "the ensemble serves with the data of {survivor}, up to log index {} of term {}. {known}. All sessions have ended",
+        "the ensemble serves with the data of {survivor}, up to log index {} of term {}. {known}. All sessions have ended. {RESTART_ADVICE}",
         log.index, log.term
     )
 }

@@ -7,6 +7,7 @@ use zke_api::{
     CheckedArchive, Destination, RestoreRecord, ZkRestore, ZkRestoreSpec, ZkRestoreStatus, condition,
 };
 use zke_plan::{OperationKind, Reason};
+use zke_report::RESTART_ADVICE;
 
 use crate::model::ensemble::Ensemble;
 use crate::model::restores::{end_of_restore_wait, end_of_wait, record_of, safety_destination};
@@ -59,7 +60,7 @@ fn permit<'a>(
     if spec.confirm_ensemble_id.is_none() {
         let id = status.ensemble_id.as_deref().unwrap_or_default();
         let message = format!(
-            "the archive has passed its check, and nothing is changed yet. To replace all data, set spec.confirmEnsembleID to {id}"
+            "the archive has passed its check, and nothing is changed yet. Applications must restart after a restore of the whole tree. To replace all data, set spec.confirmEnsembleID to {id}"
         );
         return wait("ConsentMissing", &message);
     }
@@ -122,8 +123,9 @@ fn follow(record: &RestoreRecord, ensemble: &Ensemble) -> Verdict {
                 .safety_backup
                 .as_ref()
                 .map(|name| format!(". ZkBackup {name} has the data from before"));
-            let message =
-                format!("the backup was restored under the ensemble id {id}, and all sessions have ended");
+            let message = format!(
+                "the backup was restored under the ensemble id {id}, and all sessions have ended. {RESTART_ADVICE}"
+            );
             Verdict::new(Succeeded, "Restored", message + &before.unwrap_or_default())
         }
         (Some(_), None) if reason == Reason::ReplacingDataFailed.name() => {

@@ -35,6 +35,7 @@ fn one_server_of_three_is_recovered_and_an_old_one_that_returns_stays_out() {
     assert!(members.iter().any(|server| server.log().contains(&ensemble(&shown))), "{shown}");
     let done = recover(&members[1], &["--accept-data-loss"]);
     assert!(done.contains("Later writes and all sessions are lost"), "{done}");
+    assert!(done.contains("Restart all applications"), "{done}");
 
     [1, 0, 2].into_iter().for_each(|member| members[member].launch().unwrap());
     members[0].wait_serving().unwrap();

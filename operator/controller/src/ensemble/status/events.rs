@@ -3,6 +3,7 @@
 use kube::runtime::events::{Event, EventType};
 use zke_api::{CaPhase, ZkEnsembleStatus, condition};
 use zke_plan::{Reason, Step};
+use zke_report::RESTART_ADVICE;
 
 use crate::ensemble::status::words::describe_step;
 use crate::kubernetes::events::event;
@@ -66,7 +67,11 @@ pub fn of_change(before: &ZkEnsembleStatus, after: &ZkEnsembleStatus) -> Vec<Eve
     if let Some(origin) =
         after.origin.as_ref().filter(|origin| origin.backup.is_some() && before.origin.is_none())
     {
-        events.push(event(EventType::Normal, "LatestBackup", origin.message.clone()));
+        events.push(event(
+            EventType::Normal,
+            "LatestBackup",
+            format!("{}. {RESTART_ADVICE}", origin.message),
+        ));
     }
     let phase = |status: &ZkEnsembleStatus| status.tls.as_ref().map(|tls| tls.internal.phase);
     if let (Some(old), Some(new)) = (phase(before), phase(after))

@@ -16,6 +16,7 @@ use zke_backups::history::epoch_above;
 use zke_backups::{ChecksumMismatch, Location, Verified};
 use zke_consensus::{AdminError, OldSessions, Restoration, restore_offline};
 use zke_net::causes::chain;
+use zke_report::RESTART_ADVICE;
 use zke_storage::ArchiveWriter;
 
 use super::archive_file::Input;
@@ -68,7 +69,7 @@ impl Restore {
             failure.artifact.get_or_insert_with(|| (&verified).into());
             failure
         };
-        let message = message.map_err(with_artifact)?;
+        let message = format!("{}. {RESTART_ADVICE}", message.map_err(with_artifact)?);
         Ok(Report { artifact: Some((&verified).into()), ..Report::succeeded(message) })
     }
 

@@ -3,6 +3,7 @@
 //! Without `--accept-data-loss` it only describes the server's data. The old files stay in the directory.
 
 use clap::Args;
+use zke_report::RESTART_ADVICE;
 use zke_storage::{DiskState, Identity};
 
 use super::directories::StoppedServer;
@@ -15,7 +16,7 @@ use zkd::membership::random_ensemble_id;
 pub struct Recover {
     #[command(flatten)]
     server: StoppedServer,
-    /// Recover, and lose all sessions and the writes that this server lacks. Otherwise nothing is changed
+    /// Recover, and lose all sessions and the writes that this server lacks. Applications must then restart. Without this flag, nothing is changed
     #[arg(long)]
     accept_data_loss: bool,
     #[command(flatten)]
@@ -30,7 +31,9 @@ impl Recover {
         let identity = match Identity::load(&disk).map_err(|error| storage(&error))? {
             Some(identity @ Identity { state: DiskState::Joining | DiskState::Member, .. }) => identity,
             Some(Identity { state: DiskState::Recovering, .. }) => {
-                return Ok(Report::succeeded(format!("{dir} is prepared for a recovery already. {NEXT}")));
+                return Ok(Report::succeeded(format!(
+                    "{dir} is prepared for a recovery already. {NEXT}. {RESTART_ADVICE}"
+                )));
             }
             _ => {
                 let message = format!("{dir} does not contain the data of a member: use another server");
@@ -56,7 +59,9 @@ impl Recover {
         }
         let ensemble = random_ensemble_id();
         identity.begin_recovery(&disk, ensemble).map_err(|error| storage(&error))?;
-        Ok(Report::succeeded(format!("{found}. Later writes and all sessions are lost. {NEXT}")))
+        Ok(Report::succeeded(format!(
+            "{found}. Later writes and all sessions are lost. {NEXT}. {RESTART_ADVICE}"
+        )))
     }
 }
 

@@ -151,6 +151,7 @@ async fn a_restore_goes_forward_without_its_object_and_runs_once() {
 
     let done = filling.answering(|_| {}).after(1).await.asked("2", again.clone()).await.after(1).await;
     assert_eq!(done.verdict().await, "Succeeded Restored");
+    assert!(done.round_of_restore(RESTORE).await.said(RESTORE, "Ready").contains("Restart all applications"));
     assert_eq!(done.store.objects[RESTORE]["status"]["safetyBackup"], safety["metadata"]["name"]);
     assert_eq!([&done.status()["operation"], &done.status()["restoring"]], [&Value::Null; 2]);
     let other = json!({"confirmEnsembleID": again["confirmEnsembleID"], "backupRef": {"name": "second"}});
