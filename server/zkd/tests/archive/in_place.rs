@@ -144,10 +144,16 @@ fn a_pause_loses_nothing_and_each_restore_in_place_is_ahead_of_all_clients() {
 
     let writers = [client, Raw::connect(leader.server.address).0]
         .map(|client| thread::spawn(|| write_until_cut(client)));
-    leader.wait(|status| status.last_zxid > yesterday.0 as u64 + 10);
-    leader.set_serving(false);
+    let safety = thread::scope(|scope| {
+        let early = temp.path().join("early");
+        let (options, other) = (format!("--name safety --after-stop --to {}", text(&early)), &other);
+        let backup = scope.spawn(move || zxid_of(&other.job("backup", &options).succeeded()));
+        let started = leader.wait(|_| early.exists()).last_zxid;
+        leader.wait(|status| status.last_zxid > started + 100);
+        leader.set_serving(false);
+        backup.join().unwrap()
+    });
     let paused = Zxid(leader.wait(|status| !status.serving).last_zxid as i64);
-    let (_, safety) = other.back_up("safety");
     let mut seen = writers.map(|writer| writer.join().unwrap()).into_iter().max().unwrap();
     assert!(
         yesterday < seen && seen <= paused.min(safety),

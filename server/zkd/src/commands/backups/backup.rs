@@ -5,7 +5,8 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::thread::sleep;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use rustix::fs::{AtFlags, statat, unlinkat};
@@ -23,6 +24,7 @@ use zke_storage::{Disk, RealDisk};
 use zke_tree::EnsembleId;
 
 use super::lineage;
+use super::log_source::Source;
 use super::state_stream::Stream;
 use crate::commands::ReportTo;
 use crate::commands::member::{MemberTarget, runtime, status};
@@ -32,6 +34,8 @@ use zke_backups::volume::{IfMissing, Volume, open_below, open_in};
 
 /// Maximum length of an archive's name. It leaves room for file name extensions.
 const NAME_BYTES_MAX: usize = 200;
+/// The pause between two status calls of `--after-stop`. Clients wait for it too.
+const STOP_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Args)]
 pub struct Backup {
@@ -66,6 +70,9 @@ pub struct Backup {
     /// Save the data of a member whose history conflicts with another member's. Fail for any other member
     #[arg(long, env = "ZKD_BACKUP_LOST_WRITES")]
     lost_writes: bool,
+    /// Open the destination, and then wait until the ensemble has stopped serving clients. The operator sets it for a safety backup
+    #[arg(long, conflicts_with = "lost_writes")]
+    after_stop: bool,
     #[command(flatten)]
     pub(crate) report: ReportTo,
 }
@@ -153,6 +160,9 @@ impl Backup {
         // Only a regular backup can be the latest, and clients wait during a safety backup.
         let is_regular = purpose.is_none_or(|purpose| purpose == Purpose::Regular);
         let stock = is_regular.then(|| self.list(access, member.ensemble)).flatten();
+        if self.after_stop {
+            member.await_stop(&self.door)?;
+        }
         let stream = member.state()?;
         let (runtime, keys) = (member.runtime.handle(), access.keys.as_ref());
         let details = Details {
@@ -230,6 +240,22 @@ struct Member {
 }
 
 impl Member {
+    /// Waits until the ensemble acknowledges no more writes. The deadline of the Job is the time limit.
+    fn await_stop(&mut self, target: &MemberTarget) -> Outcome<()> {
+        eprintln!("waiting until the ensemble has stopped serving clients");
+        let mut serves = || self.runtime.block_on(status(&mut self.client)).map(|found| found.serving);
+        loop {
+            if !serves()? {
+                // A member that is behind can report an earlier stop. Opening its log passes a read barrier.
+                Source::open(target, None, self.runtime.handle())?;
+                if !serves()? {
+                    return Ok(());
+                }
+            }
+            sleep(STOP_INTERVAL);
+        }
+    }
+
     fn state(&mut self) -> Outcome<Stream> {
         let mut stream = self.runtime.block_on(Stream::begin(&mut self.client))?;
         if stream.header.ensemble != self.ensemble {
@@ -303,7 +329,6 @@ fn is_name(name: &str) -> bool {
 mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
-    use std::time::Duration;
 
     use zke_admin::v1::SnapshotHeader;
 
