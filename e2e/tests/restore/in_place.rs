@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
-use zke_e2e::backups::{claim, on_claim};
+use zke_e2e::backups::{claim, on_claim, why};
 use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, uids};
-use zke_e2e::rules::Rules;
-use zke_e2e::scenario::Scenario;
+use zke_e2e::rules::{Rules, SMALL_MIB};
+use zke_e2e::scenario::{Scenario, python_pod_spec};
+use zke_kit::wait::wait_for;
 
 use crate::restore::reader::Reader;
-use crate::restore::{backup, ensemble_id, expect, restore, text, zke};
+use crate::restore::{backup, ensemble_id, expect, object, restore, text, zke};
 
 const YESTERDAY: &str = "orders,zookeeper";
 const TODAY: &str = "today,zookeeper";
@@ -86,6 +87,52 @@ fn a_restore_runs_once_and_its_safety_backup_has_every_acknowledged_write() -> R
     ensemble.wait_until_ready()?;
     ensure!(uids(&ensemble.pods()?) == pods, "a pod was replaced");
     Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn clients_are_served_while_the_pod_of_the_safety_backup_is_150_seconds_late() -> Result<()> {
+    const LATE: Duration = Duration::from_secs(150);
+    let scenario = Scenario::under("late-safety", rules(1))?;
+    let (ensemble, mut reader) = after_the_accident(&scenario, 1)?;
+    scenario.apply(&object("ZkRestore", "late", from("yesterday")))?;
+    wait_for("the check of the archive", READY_LIMIT, || {
+        let state = why(&scenario.get("zkrestores/late")?, "Ready");
+        ensure!(state.starts_with("ConsentMissing"), "{state}");
+        Ok(Some(()))
+    })?;
+
+    // The quota has room for one Job. A pod that is never scheduled takes it, as soon as the check no longer counts.
+    let mut spec = python_pod_spec(&[]);
+    spec["schedulingGates"] = json!([{"name": "zkensemble.dev/never"}]);
+    spec["containers"][0]["resources"] = json!({"limits": {"memory": format!("{SMALL_MIB}Mi")}});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "in-the-way"}, "spec": spec});
+    wait_for("room for a pod", READY_LIMIT, || scenario.apply(&pod).map(Some))?;
+
+    let mut writer = ensemble.start_writer("/today")?;
+    let confirmed = restore(&scenario, "late", from("yesterday"))?;
+    scenario.apply(&confirmed)?;
+    let is_waiting = || {
+        let state = why(&ensemble.object()?, "Ready");
+        ensure!(state.starts_with("SafetyBackupStarting"), "{state}");
+        Ok(Some(()))
+    };
+    wait_for("the safety backup", READY_LIMIT, is_waiting)?;
+    let begun = Instant::now();
+    while begun.elapsed() < LATE {
+        sleep(Duration::from_secs(2));
+        writer.wait_for_writes(1)?;
+    }
+    wait_for("a restore that still waits", READY_LIMIT, is_waiting)?;
+
+    scenario.run("delete pod in-the-way")?;
+    let status = expect(&scenario, &confirmed, "Succeeded")?;
+    let waited_s = reader.sees_next(YESTERDAY)?;
+    ensure!(waited_s < LATE.as_secs_f64(), "clients waited {waited_s} s");
+    let journal = writer.wait_until_expired()?;
+    expect(&scenario, &restore(&scenario, "undo", from(text(&status["safetyBackup"])))?, "Succeeded")?;
+    reader.sees_next(TODAY)?;
+    ensemble.verify("/today", &journal).map(drop)
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn backup_of<K: ResourceExt>(object: K) -> Option<ObjectRef<Guarded>> {
     Some(ObjectRef::new(name).within(&object.namespace()?))
 }
 
-struct Backups;
+pub(crate) struct Backups;
 
 impl Reconciler for Backups {
     type Kind = ZkBackup;

@@ -20,8 +20,10 @@ pub struct Attempt<'a> {
     pub started: bool,
     /// Whether the backup was created from an export of another one.
     pub is_copy: bool,
-    /// Whether a restore has stopped the clients for this backup. It waits neither for its destination nor for its turn.
+    /// Whether a restore waits for this backup. It waits neither for its destination nor for its turn.
     pub is_safety: bool,
+    /// Whether the backup waits for a restore to stop the clients, and that restore has ended.
+    pub is_abandoned: bool,
     /// Whether an object that the destination names is missing.
     pub is_destination_missing: bool,
     pub job: JobState,
@@ -111,6 +113,8 @@ pub enum Failure {
     Copied,
     /// The pod needs a Secret of the deleted ensemble. It would block the claim until the deadline.
     EnsembleDeleted,
+    /// The pod would wait for the stop until the deadline, and block the claim.
+    Abandoned,
     /// The Job has failed, and reports the cause.
     Job,
 }
@@ -119,6 +123,7 @@ pub fn judge<'a>(attempt: &Attempt<'a>, now: Timestamp) -> Verdict<'a> {
     match attempt.job {
         JobState::Succeeded => return Verdict::Succeeded,
         JobState::Failed => return Verdict::Failed(Failure::Job),
+        _ if attempt.is_abandoned => return Verdict::Failed(Failure::Abandoned),
         JobState::Active if attempt.is_job_outdated && now < attempt.deadline => return Verdict::Restart,
         JobState::Active if attempt.is_pod_blocked && matches!(attempt.ensemble, EnsembleState::Missing) => {
             return Verdict::Failed(Failure::EnsembleDeleted);
@@ -278,6 +283,7 @@ mod tests {
             started,
             is_copy: false,
             is_safety: false,
+            is_abandoned: false,
             is_destination_missing: false,
             job,
             is_job_outdated: false,

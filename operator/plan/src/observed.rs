@@ -116,6 +116,8 @@ pub struct InPlace {
     pub request: Option<RestoreRequest>,
     /// The safety backup of the restore that is being prepared.
     pub safety_backup: JobState,
+    /// The safety backup takes its snapshot only after serving has stopped, so its pod can start before that.
+    pub backup_awaits_stop: bool,
     /// A member reports that it accepts clients. Older versions acknowledge writes for a moment after the leader has stopped.
     pub has_ready_member: bool,
     /// The latched operation of a restore has exceeded its time limit.

@@ -80,6 +80,8 @@ pub enum Reason {
     Restoring,
     /// The data is good, but could not be written to the disk.
     RestoreFailed,
+    /// A restore in place waits for the pod of its safety backup, while clients are served.
+    SafetyBackupStarting,
     /// A restore in place waits for its safety backup.
     SafetyBackupPending,
     /// A restore in place writes the archive to the first disk.
@@ -146,6 +148,7 @@ impl Reason {
             Self::VolumesChanging { .. } => "VolumesChanging",
             Self::ArchivePending => "ArchivePending",
             Self::ArchiveRefused => "ArchiveRefused",
+            Self::SafetyBackupStarting => "SafetyBackupStarting",
             Self::SafetyBackupPending => "SafetyBackupPending",
             Self::Restoring | Self::ReplacingData => "Restoring",
             Self::RestoreFailed | Self::ReplacingDataFailed => "RestoreFailed",
@@ -340,6 +343,9 @@ impl fmt::Display for Reason {
             }
             Self::RestoreFailed => formatter
                 .write_str("the data of spec.bootstrap is valid, but copying it to the first member has failed"),
+            Self::SafetyBackupStarting => {
+                formatter.write_str("clients are served until the pod of the safety backup has started")
+            }
             Self::SafetyBackupPending => {
                 formatter.write_str("no client is served while the present data is backed up for a restore")
             }

@@ -7,6 +7,7 @@ use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{BackupPhase, MemberRole, MemberState, MemberStatus, ZkBackup, condition, safety};
+use zke_plan::OperationKind;
 use zke_plan::backup::{
     Attempt, EnsembleState, JobState, OtherBackup, QueueState, Source, WaitReason, ahead_of,
 };
@@ -47,7 +48,11 @@ impl Observation {
                 observation.obstacle = obstacle::read(client, &job, &observation.pods).await;
             }
             let has_failed = outcome::last_failure(&observation.pods).is_some();
-            if has_failed || observation.is_pod_refused() || observation.is_pod_blocked() {
+            if has_failed
+                || request.awaits_stop
+                || observation.is_pod_refused()
+                || observation.is_pod_blocked()
+            {
                 observation.ensemble =
                     ensemble(client, &request.namespace, &request.spec.ensemble_ref.name).await?;
             }
@@ -112,7 +117,7 @@ impl Observation {
         members
             .map(|member| Source {
                 pod: &member.name,
-                // No member serves during a safety backup, and the leader has every acknowledged write.
+                // The members may have stopped serving, and the leader has every acknowledged write.
                 in_sync: if request.is_safety {
                     leader == Some(member.name.as_str())
                 } else if let Some(pod) = &request.lost_writes_of {
@@ -150,10 +155,19 @@ impl Observation {
             is_pod_blocked: self.is_pod_blocked(),
             ensemble: self.ensemble_state(request, sources),
             is_safety: request.is_safety,
+            is_abandoned: request.awaits_stop && request.original.is_none() && !self.is_awaited(request),
             is_destination_missing: self.missing.is_some(),
             to_member_claim: self.is_member_claim(request),
             ahead: ahead_of(request.created, &request.name, &rivals),
         }
+    }
+
+    /// Whether the ensemble prepares the restore whose safety backup this is.
+    fn is_awaited(&self, request: &Request) -> bool {
+        let preparing =
+            self.ensemble.as_ref().filter(|ensemble| ensemble.is_in(OperationKind::PrepareRestore));
+        preparing.and_then(|ensemble| ensemble.status.restores.last()?.safety_backup.as_ref())
+            == Some(&request.name)
     }
 
     fn is_pod_refused(&self) -> bool {

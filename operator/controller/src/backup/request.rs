@@ -11,6 +11,7 @@ use zke_api::{
 
 use crate::backup::origin::{self, Original};
 use crate::job::BACKOFF_LIMIT;
+use crate::model::restores::AFTER_STOP_ANNOTATION;
 
 /// Annotation on a ZkBackup and its Job: the members from which earlier Jobs have failed, separated by commas.
 pub const FAILED_MEMBERS_ANNOTATION: &str = "zkensemble.dev/failed-members";
@@ -28,8 +29,10 @@ pub struct Request {
     pub owner: OwnerReference,
     /// Set if this ZkBackup is a copy of another one.
     pub original: Option<Original>,
-    /// Whether a restore has stopped the clients, and waits for this backup.
+    /// Whether a restore waits for this backup.
     pub is_safety: bool,
+    /// Whether it has [`AFTER_STOP_ANNOTATION`].
+    pub awaits_stop: bool,
     /// The value of [`LOST_WRITES_ANNOTATION`].
     pub lost_writes_of: Option<String>,
     pub failed_members: Vec<String>,
@@ -40,6 +43,7 @@ impl Request {
         let owner = object.controller_owner_ref(&()).unwrap_or_default();
         let original = origin::original(&object);
         let is_safety = object.labels().contains_key(RESTORE_LABEL);
+        let awaits_stop = object.annotations().contains_key(AFTER_STOP_ANNOTATION);
         let lost_writes_of = object.annotations().get(LOST_WRITES_ANNOTATION).cloned();
         let failed = object.annotations().get(FAILED_MEMBERS_ANNOTATION).into_iter();
         let failed_members = failed.flat_map(|list| list.split(',')).map(str::to_owned).collect();
@@ -55,6 +59,7 @@ impl Request {
             owner,
             original,
             is_safety,
+            awaits_stop,
             lost_writes_of,
             failed_members,
         }

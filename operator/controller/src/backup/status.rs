@@ -178,6 +178,10 @@ fn job_failure(request: &Request, observation: &Observation, failure: Failure) -
             reason: "EnsembleDeleted".to_owned(),
             message: format!("the ensemble was deleted, and the pod of Job {} cannot start", request.job()),
         }),
+        Failure::Abandoned => Some(JobFailure {
+            reason: "Abandoned".to_owned(),
+            message: "the restore no longer waits for this safety backup".to_owned(),
+        }),
         Failure::DeadlineExceeded => None,
     };
     // The Job controller's message about the deadline does not mention what the Job was waiting for.

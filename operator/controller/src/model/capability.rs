@@ -10,6 +10,8 @@ pub enum Capability {
     /// A `zkd verify` that reports and checks the memory of a tree.
     TreeMemory,
     LogArchive,
+    /// `zkd backup --after-stop`.
+    BackupAfterStop,
 }
 
 impl Capability {
@@ -18,6 +20,7 @@ impl Capability {
         let without: &[&str] = match self {
             Self::RestoreInPlace => &["0.1."],
             Self::Listing | Self::TreeMemory | Self::LogArchive => &["0.1.", "0.2."],
+            Self::BackupAfterStop => &["0.1.", "0.2.", "0.3.", "0.4."],
         };
         !without.iter().any(|older| version.starts_with(older))
     }

@@ -11,6 +11,9 @@ use zke_api::{
 
 use crate::text::digest;
 
+/// Annotation on a safety backup whose Job waits until the members have stopped serving.
+pub const AFTER_STOP_ANNOTATION: &str = "zkensemble.dev/after-stop";
+
 /// Identifies what a ZkRestore restores. It must stay the same if the object is created again, also in later releases.
 pub fn token(restore: &ZkRestore) -> String {
     let spec = &restore.spec;

@@ -326,7 +326,9 @@ impl Report<'_> {
                 self.observation.restoration.check_message.clone()
             }
             Reason::Restoring | Reason::RestoreFailed => self.observation.restoration.restore_message.clone(),
-            Reason::SafetyBackupPending => self.observation.in_place.safety_backup.message.clone(),
+            Reason::SafetyBackupStarting | Reason::SafetyBackupPending => {
+                self.observation.in_place.safety_backup.message.clone()
+            }
             Reason::ReplacingData | Reason::ReplacingDataFailed => {
                 self.observation.in_place.job_message.clone()
             }

@@ -8,6 +8,7 @@ use zke_api::{TEMPLATE_ANNOTATION, ZkEnsemble};
 
 use super::store::{self, Store};
 use crate::admin::fake_members::ANSWERS;
+use crate::backup::Backups;
 use crate::ensemble::reconcile::Ensembles;
 use crate::model::ensemble::Ensemble;
 use crate::restore::Restores;
@@ -111,6 +112,10 @@ impl Cluster {
     /// Returns the cluster after one reconciliation of this ZkRestore.
     pub async fn round_of_restore(&self, key: &str) -> Self {
         self.round_of(Restores, key).await
+    }
+
+    pub async fn round_of_backup(&self, key: &str) -> Self {
+        self.round_of(Backups, key).await
     }
 
     pub async fn round_of_schedule(&self, key: &str) -> Self {

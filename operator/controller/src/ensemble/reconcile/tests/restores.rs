@@ -5,6 +5,7 @@ mod log;
 mod lost_pod;
 mod moment;
 mod recovery_point;
+mod safety_backup;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -25,6 +26,10 @@ fn artifact() -> Value {
 
 fn on_claim(name: &str) -> Value {
     json!({"persistentVolumeClaim": {"claimName": name}})
+}
+
+fn of_0_4(answer: &mut StatusResponse) {
+    answer.version = "0.4.0".to_owned();
 }
 
 fn stopped(answer: &mut StatusResponse) {
@@ -81,13 +86,25 @@ impl Cluster {
         self.asked(uid, patch).await.reported(report.clone()).await.reported(report).await
     }
 
-    /// Continues a checked restore until its safety backup exists.
+    /// Continues a checked restore until its safety backup exists, in the order for servers of 0.4.0.
     async fn backing_up(&self) -> Self {
-        let stopping = self.after(2).await;
+        let stopping = self.answering(of_0_4).after(2).await;
         assert_eq!(stopping.status()["operation"]["step"], "StopServing");
-        let still_ready = stopping.answering(|answer| answer.serving = false).after(1).await;
+        let still_ready = stopping
+            .answering(|answer| {
+                of_0_4(answer);
+                answer.serving = false;
+            })
+            .after(1)
+            .await;
         assert_eq!(still_ready.status()["operation"]["step"], "StopServing");
-        still_ready.answering(stopped).after(1).await
+        still_ready
+            .answering(|answer| {
+                of_0_4(answer);
+                stopped(answer);
+            })
+            .after(1)
+            .await
     }
 
     fn with_safety_backup(&self, phase: &str) -> Self {

@@ -50,7 +50,14 @@ impl Store {
         let (_, path) =
             uri.path().split_once("/namespaces/retail/").or(uri.path().split_once("/v1/")).unwrap();
         if method == Method::GET {
-            return self.read(path);
+            let (code, mut found) = self.read(path);
+            // Members are no pods of a Job.
+            if let Some(Value::Array(pods)) =
+                found.get_mut("items").filter(|_| uri.to_string().contains("controller-uid"))
+            {
+                pods.retain(|pod| pod["metadata"]["labels"]["controller-revision-hash"].is_null());
+            }
+            return (code, found);
         }
         if path.starts_with("events") {
             self.writes.push(format!("event {}", body["reason"].as_str().unwrap()));
