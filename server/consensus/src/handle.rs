@@ -142,6 +142,9 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
         let linking = link.clone();
         detach::<R>(async move { linking.run().await });
+        if core.options.has_archiver {
+            log_room.keep_from(0, core.clock.boot_ms());
+        }
         // Purging has its own task, because it waits for a lock that is held while files are deleted and renamed.
         let (purging, room, flushes) = (parts.clone(), log_room.clone(), volume_watch.flushes.clone());
         detach::<R>(async move {

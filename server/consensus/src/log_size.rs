@@ -122,8 +122,9 @@ pub(crate) async fn run<R: AsyncRuntime>(
         let limits = Limits::of(growth.bytes_max(&core.options, shares), short);
         let raft = core.raft.trigger();
         let mut outcome = Ok(());
-        let unarchived = snapshot
-            .map_or(0, |snapshot| log_room.unarchived_entries(snapshot, shares, core.clock.boot_ms()));
+        let unarchived = snapshot.map_or(0, |snapshot| {
+            log_room.unarchived_entries(snapshot, space.limits(), core.clock.boot_ms())
+        });
         let by_bytes = snapshot.and_then(|snapshot| {
             log_room.last_before(snapshot, limits.kept).min(snapshot.checked_sub(unarchived))
         });

@@ -31,6 +31,8 @@ pub struct Options {
     /// The number of entries that are kept after a snapshot, so that a member that was briefly down needs no snapshot.
     /// For a large tree, only the limit in bytes applies.
     pub keep_entries: u64,
+    /// Whether the previous process kept its log for an archiver. The start then counts as a report of that archiver.
+    pub has_archiver: bool,
     /// The CPU limit of the process, above 0. Snapshots are written slowly enough to stay below it. Not for simulation.
     pub cpu_limit_cores: Option<f64>,
     /// Whether clients are admitted as soon as there is a leader. Set for an ensemble without an operator; otherwise
@@ -77,6 +79,7 @@ impl Default for Options {
             snapshot_entries: None,
             snapshot_log_bytes: None,
             keep_entries: 20_000,
+            has_archiver: false,
             cpu_limit_cores: None,
             serve_at_once: false,
             replays_at_start: false,

@@ -41,13 +41,19 @@ pub(crate) struct Limits {
     pub shares: Shares,
     /// The memory up to which the tree may grow. `None` without a memory limit.
     pub memory_bytes_max: Option<u64>,
+    /// The number of entries that may be kept for the archiver.
+    pub unarchived_entries_max: u64,
 }
 
 impl Limits {
     pub(crate) fn of(mut shares: Shares, memory: Option<Memory>, tree: TreeSize) -> Limits {
         shares.sessions_bytes_max =
             shares.sessions_bytes_max.min(memory.map_or(u64::MAX, Memory::sessions_bytes_max));
-        Limits { shares, memory_bytes_max: memory.map(|memory| memory.tree_bytes_max(tree.memory_bytes)) }
+        Limits {
+            shares,
+            memory_bytes_max: memory.map(|memory| memory.tree_bytes_max(tree.memory_bytes)),
+            unarchived_entries_max: memory_budget::unarchived_entries_max(memory),
+        }
     }
 
     /// The usage of the medium that `tree` will fill first.

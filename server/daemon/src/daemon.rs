@@ -104,7 +104,12 @@ impl Daemon {
     /// Runs the background work for clients, and periodically reloads certificates and users. Runs as long as it is
     /// polled.
     pub async fn run(&self) {
-        tokio::join!(self.clients.run(), self.access.follow_files(), self.watch_apply_level());
+        tokio::join!(
+            self.clients.run(),
+            self.access.follow_files(),
+            self.watch_apply_level(),
+            self.note_archiver()
+        );
     }
 
     /// Warns once if the apply level is above `zke.maxApplyLevel`. A leader without that setting can raise it at any time.

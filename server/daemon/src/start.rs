@@ -383,6 +383,7 @@ fn setup(
             // Keep a fifth of the entries between two snapshots, as the default settings do.
             keep_entries: snapshot_entries
                 .map_or(Options::default().keep_entries, |entries| (entries / 5).max(1)),
+            has_archiver: crate::files::archiver_note::exists(&config.data_dir),
             snapshot_log_bytes: config.snap_size_limit,
             cpu_limit_cores: container::cpu_limit_cores(),
             serve_at_once: !managed,

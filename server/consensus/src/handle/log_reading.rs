@@ -20,8 +20,6 @@ use crate::space::log_room::LogRoom;
 const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 /// The same for a member that is stopping. The others may have stopped already.
 const LAST_BARRIER_DEADLINE: Duration = Duration::from_millis(500);
-/// The time for which entries are kept for a silent archiver: enough to replace its pod or its machine.
-const KEEP_MS: u64 = 3_600_000;
 /// The number of entries in which the last proposal is searched. Only elections and changes of members add others.
 const SEARCHED_ENTRIES_MAX: usize = 1_024;
 
@@ -118,6 +116,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Keeps the entries from `index` on for an hour, as far as the log's share of the volume allows. Replaces an earlier call.
     pub fn keep_log_from(&self, index: LogIndex) {
-        self.parts.acceptor.log_room.keep_from(index.0, self.parts.core.clock.boot_ms() + KEEP_MS);
+        self.parts.acceptor.log_room.keep_from(index.0, self.parts.core.clock.boot_ms());
+    }
+
+    /// Whether the hour of [`Self::keep_log_from`] is still running.
+    pub fn has_archiver(&self) -> bool {
+        self.parts.acceptor.log_room.has_archiver(self.parts.core.clock.boot_ms())
     }
 }

@@ -85,7 +85,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Finds out how much a batch can grow the tree, and replaces the writes for which there is no room by refusals.
     /// Far from the limit, it neither decodes the batch nor waits for the state.
     async fn measure(&self, term: u64, encoded: Bytes) -> Result<Measured, CorruptProposal> {
-        let Limits { shares, memory_bytes_max } = self.space.limits();
+        let Limits { shares, memory_bytes_max, .. } = self.space.limits();
         let (limit, is_short) = (shares.snapshot_bytes_max, self.is_short_of_space());
         let fits_memory_bytes = |used| {
             memory_bytes_max.map_or(u64::MAX, |max| max.saturating_sub(used) / MEMORY_PER_GROWTH_BYTE_MAX)

@@ -14,12 +14,13 @@ use tokio::sync::Notify;
 use zke_storage::log::SEGMENT_OVERHEAD_BYTES;
 use zke_storage::{Disk, Entry, LogId, LogReader, Reserve, StorageError};
 
+use crate::space::Limits;
 use crate::space::volume_budget::Shares;
 use crate::types::RaftEntry;
 use crate::types::codec;
 
-/// Maximum number of entries that are kept for the archiver, because the index of each takes memory.
-const UNARCHIVED_ENTRIES_MAX: u64 = 4_000_000;
+/// The time for which entries are kept for a silent archiver: enough to replace its pod or its machine.
+const KEEP_MS: u64 = 3_600_000;
 
 /// The files of the log, on any kind of disk.
 trait Files: Send + Sync {
@@ -124,7 +125,7 @@ pub(crate) struct LogRoom {
     reclaimed_upto: AtomicU64,
     /// Notified by each call of [`LogRoom::reclaim`].
     reclaim: Notify,
-    /// The arguments of the last call of [`LogRoom::keep_from`].
+    /// The index in the last call of [`LogRoom::keep_from`], and the time until which it holds.
     kept: Mutex<(u64, u64)>,
     /// Whether that time had not passed at the last check. It is written under the lock of `kept`; appends read it without.
     is_keeping: AtomicBool,
@@ -250,25 +251,29 @@ impl LogRoom {
         self.files.is_in_memory(index)
     }
 
-    /// Records that the archiver needs the entries from `index` on. This holds until the boot clock shows `until_ms`.
-    pub(crate) fn keep_from(&self, index: u64, until_ms: u64) {
+    /// Records that the archiver needs the entries from `index` on. `now_ms` is the time of the boot clock.
+    pub(crate) fn keep_from(&self, index: u64, now_ms: u64) {
         let mut kept = self.kept.lock();
-        *kept = (index, until_ms);
+        *kept = (index, now_ms + KEEP_MS);
         self.is_keeping.store(true, Relaxed);
+    }
+
+    pub(crate) fn has_archiver(&self, now_ms: u64) -> bool {
+        now_ms < self.kept.lock().1
     }
 
     /// The number of entries up to `last` that are kept for the archiver. They are given up before a write would wait
     /// for their room.
-    pub(crate) fn unarchived_entries(&self, last: u64, shares: Shares, now_ms: u64) -> u64 {
+    pub(crate) fn unarchived_entries(&self, last: u64, limits: Limits, now_ms: u64) -> u64 {
         let kept = self.kept.lock();
         let (first, until_ms) = *kept;
         self.is_keeping.store(now_ms < until_ms, Relaxed);
         drop(kept);
-        // An archiver that has not reached its store yet reports the index 0.
+        // The index is 0 after a start, and while the archiver has not reached its store.
         let is_purged = first > 0 && Some(first) <= self.purged_index();
         let entries = (last + 1).saturating_sub(first.max(self.purged_index().unwrap_or(0)));
-        let has_room = !self.is_short() && !self.files.filling().is_nearly_full(shares);
-        if now_ms < until_ms && !is_purged && has_room && entries <= UNARCHIVED_ENTRIES_MAX {
+        let has_room = !self.is_short() && !self.files.filling().is_nearly_full(limits.shares);
+        if now_ms < until_ms && !is_purged && has_room && entries <= limits.unarchived_entries_max {
             entries
         } else {
             0

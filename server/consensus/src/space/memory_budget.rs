@@ -22,6 +22,10 @@ pub type MeasureMemory = Arc<dyn Fn() -> Option<Memory> + Send + Sync>;
 const FIXED_BYTES: u64 = 32 << 20;
 /// The smallest buffer for log entries: two replication requests.
 const BUFFER_BYTES_MIN: u64 = 2 << 20;
+/// The memory that each entry takes in the index of the log.
+const INDEX_ENTRY_BYTES: u64 = 16;
+/// The number of entries that are kept for the archiver with any amount of memory.
+const UNARCHIVED_ENTRIES_MAX: u64 = 4_000_000;
 
 impl Memory {
     /// The memory up to which the tree may grow, if it needs `tree_bytes` now.
@@ -44,6 +48,11 @@ impl Memory {
     pub(crate) fn buffer_bytes(self) -> usize {
         usize::try_from((self.limit_bytes / 64).max(BUFFER_BYTES_MIN)).unwrap_or(usize::MAX)
     }
+}
+
+/// The number of entries that may be kept for the archiver. Their index takes at most a 32nd of the limit.
+pub(crate) fn unarchived_entries_max(memory: Option<Memory>) -> u64 {
+    memory.map_or(u64::MAX, |it| it.limit_bytes / 32 / INDEX_ENTRY_BYTES).min(UNARCHIVED_ENTRIES_MAX)
 }
 
 /// Whether a member with this limit can begin with a tree that needs `tree_bytes` of memory. The tree may exceed its
@@ -82,6 +91,12 @@ mod tests {
         assert_eq!(max_mib(1_000, 700, 750), share);
         assert_eq!([850, 900, 950].map(|used| max_mib(1_000, 500, used)), [550, 500, 450]);
         assert_eq!(max_mib(1_000, 1, 2_000), share / 2);
+    }
+
+    #[test]
+    fn a_small_member_keeps_fewer_entries_for_the_archiver() {
+        let of = |mib: u64| Some(Memory { limit_bytes: mib << 20, used_bytes: 0 });
+        assert_eq!([of(128), of(2_048), None].map(unarchived_entries_max), [262_144, 4_000_000, 4_000_000]);
     }
 
     #[test]

@@ -1,13 +1,18 @@
-//! The last report of the archiver of the log, for the status and the metrics. It is only in memory.
+//! The last report of the archiver of the log, for the status and the metrics. Only its existence is stored.
 
 use std::time::{Duration, Instant};
 
 use zke_admin::v1::LogArchive;
 
+use super::Daemon;
+use crate::files::archiver_note;
+
 /// The time for which a report hides those of a second archiver that is less advanced. Each reports every second.
 const PRECEDENCE: Duration = Duration::from_secs(5);
 /// Maximum length of each text of a report. The operator copies them into a status.
 const TEXT_BYTES_MAX: usize = 2_000;
+/// The time between two checks whether the note about the archiver is still true.
+const NOTE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct LastReport(Option<(LogArchive, Instant)>);
@@ -24,6 +29,7 @@ impl LastReport {
         if let Some((held, at)) = held
             && now.duration_since(*at) < PRECEDENCE
             && !held.chain.is_empty()
+            && (held.heeds_stops || !new.heeds_stops)
             && (!has_position || (&held.chain, held.complete_ms) > (&new.chain, new.complete_ms))
         {
             return held.needed_index;
@@ -40,6 +46,29 @@ impl LastReport {
     pub(crate) fn get(&self, now: Instant) -> Option<LogArchive> {
         let (report, at) = self.0.clone()?;
         Some(LogArchive { silent_ms: now.duration_since(at).as_millis() as u64, ..report })
+    }
+}
+
+impl Daemon {
+    /// Records for the next start whether the log is kept for an archiver. Runs as long as it is polled.
+    pub(super) async fn note_archiver(&self) {
+        let (member, mut has_warned) = (&self.clients.member, false);
+        let mut noted = archiver_note::exists(&self.config.data_dir);
+        loop {
+            let has_archiver = member.has_archiver();
+            if has_archiver != noted {
+                let data_dir = self.config.data_dir.clone();
+                match tokio::task::spawn_blocking(move || archiver_note::set(&data_dir, has_archiver)).await {
+                    Ok(Ok(())) => noted = has_archiver,
+                    Ok(Err(error)) if !has_warned => {
+                        has_warned = true;
+                        tracing::warn!(%error, "cannot record in the data directory whether the log is archived: trying again");
+                    }
+                    _ => {}
+                }
+            }
+            tokio::time::sleep(NOTE_INTERVAL).await;
+        }
     }
 }
 
