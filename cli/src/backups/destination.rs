@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use serde_json::Value;
 use zke_api::ZkBackupSchedule;
+use zke_backups::log::{Chain, list_ends};
 use zke_backups::{Listed, Location, is_archive};
 
 use super::address::Address;
@@ -66,6 +67,14 @@ impl Destination {
     /// Like [`Self::list`], and checks the content of each ensemble's newest backup.
     pub async fn list_checked(&self, place: &ConnectOptions, claim: &ClaimOptions) -> Result<Vec<Listed>> {
         self.read(place, claim, true).await
+    }
+
+    /// See [`list_ends`]. A claim has no archived log.
+    pub async fn list_ends(&self, place: &ConnectOptions, backups: &[Listed]) -> Result<Vec<Chain>> {
+        let Address::Direct(location) = self.address.clone() else { return Ok(Vec::new()) };
+        let access = self.bucket.without_encryption_secret().access(place, &location, None).await?;
+        let backups = backups.to_vec();
+        blocking(move || Ok(list_ends(&location, &access, &backups)?)).await
     }
 
     async fn read(&self, place: &ConnectOptions, claim: &ClaimOptions, checks: bool) -> Result<Vec<Listed>> {

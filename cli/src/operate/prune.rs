@@ -65,9 +65,10 @@ pub async fn run(place: &ConnectOptions, asked: &Prune, format: Format) -> Resul
     let destination =
         destination.ok_or_else(|| Exit::Usage.because("name a URL, a directory or a --schedule"))?;
     let listing = destination.list_checked(place, &asked.destination.claim).await?;
+    let ends = destination.list_ends(place, &listing).await?;
     let objects = Objects::read(place, &destination).await?;
     let mut rows = Vec::new();
-    for (backup, fate) in asked.retention.apply(&listing, Timestamp::now().as_millisecond())? {
+    for (backup, fate) in asked.retention.apply(&listing, &ends, Timestamp::now().as_millisecond())? {
         let url = destination.address.join(&backup.path).to_string();
         let (action, reason) = match fate {
             Fate::Kept => (Action::Keep, None),

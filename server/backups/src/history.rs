@@ -7,6 +7,7 @@
 
 mod branch;
 mod clock;
+mod copies;
 #[cfg(test)]
 mod disasters;
 mod end;
@@ -14,6 +15,7 @@ mod epoch;
 mod lineage;
 mod needs;
 mod order;
+mod patience;
 mod periods;
 mod plan;
 mod resume;
@@ -21,12 +23,14 @@ mod spans;
 mod timeline;
 
 pub(crate) use self::clock::{SKEW_MS, Window, set_back};
+pub(crate) use self::copies::Copies;
 #[cfg(test)]
 use self::disasters::is_mutant;
 pub use self::epoch::{PLAUSIBLE_EPOCH_MAX, epoch_above, stored_epoch};
 pub use self::lineage::{Lineage, Seen};
 pub(crate) use self::needs::{GRACE_MS, unneeded};
 pub(crate) use self::order::{is_newer, newest_candidates, oldest_first};
+pub use self::patience::Patience;
 pub use self::periods::{Period, periods};
 pub use self::plan::Plan;
 pub(crate) use self::plan::{Log, Way};

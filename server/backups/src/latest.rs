@@ -7,23 +7,31 @@ use std::collections::BTreeSet;
 
 use crate::catalog::{FlawKind, Listed};
 use crate::error::{Error, ErrorKind};
-use crate::history::{is_newer, newest_candidates};
+use crate::history::{Copies, is_newer, newest_candidates};
+use crate::log::Chain;
 use crate::manifest::Purpose;
 
 /// The number of doubtful entries in a message, which must fit into the report of a Job.
 const NAMED_MAX: usize = 5;
 
-/// Returns the newest regular backup of `ensemble`, which is `namespace/name`. It has an artifact.
+/// Returns the newest regular backup of `ensemble`, which is `namespace/name`. It has an artifact. `ends` is the result
+/// of [`list_ends`](crate::log::list_ends).
 ///
 /// # Errors
 /// [`ErrorKind::LatestUnclear`], with the candidates.
-pub fn latest<'a>(listing: &'a [Listed], ensemble: &str, now_ms: i64) -> Result<Option<&'a Listed>, Error> {
-    choose(listing, ensemble, now_ms, |_| None)
+pub fn latest<'a>(
+    listing: &'a [Listed],
+    ends: &[Chain],
+    ensemble: &str,
+    now_ms: i64,
+) -> Result<Option<&'a Listed>, Error> {
+    choose(listing, ends, ensemble, now_ms, |_| None)
 }
 
 /// Like [`latest`]. `settle` may choose among backups that their manifests do not order.
 pub(crate) fn choose<'a>(
     listing: &'a [Listed],
+    ends: &[Chain],
     ensemble: &str,
     now_ms: i64,
     settle: impl Fn(&[&Listed]) -> Option<usize>,
@@ -31,6 +39,14 @@ pub(crate) fn choose<'a>(
     let (mut doubtful, usable): (Vec<_>, Vec<_>) =
         possibly_of(listing, ensemble).partition(|entry| objection(entry).is_some());
     let mut newest = newest_candidates(usable, now_ms);
+    let copies = Copies::find(possibly_of(listing, ensemble).filter(|entry| entry.ensemble.is_some()), ends);
+    if let Some((copy, original)) = newest.iter().find_map(|it| Some((&it.path, copies.original_of(it)?))) {
+        let message = format!(
+            "cannot choose the latest backup of {ensemble}: {copy} is of a copy that ran beside the original ({original}). \
+             Name one archive or moment instead, or remove the backups of the wrong ensemble"
+        );
+        return Err(Error::new(ErrorKind::LatestUnclear, message));
+    }
     if newest.len() > 1 {
         newest = settle(&newest).map_or(newest.clone(), |at| vec![newest[at]]);
     }
@@ -134,7 +150,7 @@ mod tests {
     /// `names` are the entries, the oldest first.
     fn choose(names: &str) -> Result<Option<String>, Error> {
         let listing: Vec<_> = (0..).zip(names.split_whitespace()).map(entry).collect();
-        Ok(latest(&listing, "shop/zk", 1_000)?.map(|chosen| chosen.path[33..].to_owned()))
+        Ok(latest(&listing, &[], "shop/zk", 1_000)?.map(|chosen| chosen.path[33..].to_owned()))
     }
 
     #[test]

@@ -21,6 +21,6 @@ pub use pending::{EncryptedChunk, Page, Pending};
 pub use pruning::{Pruned, Pruning, prune_log};
 pub use reader::Record;
 pub(crate) use reader::{Loaded, Records};
-pub use store::{LogStore, list_periods};
+pub use store::{LogStore, list_ends, list_periods};
 
 pub use crate::history::Period;

@@ -1,7 +1,7 @@
 //! Decides which backups of a listing are old enough to be deleted. Pure.
 //!
 //! Each ensemble is counted alone, and always keeps its newest backup. A file with a flaw is neither counted nor deleted.
-//! Only backups that are known to be newer displace another one.
+//! Only backups that are known to be newer displace another one, and those of a copy never displace its original's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use jiff::{Span, SpanRelativeTo};
 
 use crate::catalog::Listed;
 use crate::error::{Error, ErrorKind};
-use crate::history::{is_newer, oldest_first};
+use crate::history::{Copies, is_newer, oldest_first};
+use crate::log::Chain;
 use crate::manifest::Purpose;
 
 /// The time for which the result of a replay is kept: its restore may wait for consent over a weekend.
@@ -55,18 +56,43 @@ impl Retention {
         Ok(())
     }
 
-    /// Returns the fate of each selected backup. The listing and the result have the oldest first.
-    pub fn apply<'a>(&self, listing: &'a [Listed], now_ms: i64) -> Result<Vec<(&'a Listed, Fate)>, Error> {
+    /// Returns the fate of each selected backup. The listing and the result have the oldest first. `ends` is the result of
+    /// [`list_ends`](crate::log::list_ends).
+    pub fn apply<'a>(
+        &self,
+        listing: &'a [Listed],
+        ends: &[Chain],
+        now_ms: i64,
+    ) -> Result<Vec<(&'a Listed, Fate)>, Error> {
         self.check()?;
         let (selected, mut owners) = (self.select(listing)?, BTreeMap::<_, Vec<_>>::new());
         for backup in selected.iter().filter(|backup| !backup.is_nested() && backup.flaw.is_none()) {
             owners.entry(backup.owner()).or_default().push(*backup);
         }
         let mut fates = BTreeMap::new();
-        for own in owners.into_values().map(|own| oldest_first(own, now_ms)) {
-            for (at, time_ms) in times_ms(&own, now_ms).into_iter().enumerate() {
-                let age_ms = now_ms.saturating_sub(time_ms);
-                fates.insert(&own[at].path, self.fate(own[at], &own[at + 1..], age_ms, now_ms));
+        for own in owners.into_values() {
+            let copies = Copies::find(own.iter().copied(), ends);
+            // Each backup is judged among those of its own copy, if it has one, and those of no copy.
+            let copy_of = |backup: &'a Listed| copies.original_of(backup).and(backup.ensemble_id.as_ref());
+            for copy in BTreeSet::from_iter(own.iter().copied().map(copy_of)) {
+                let all = oldest_first(
+                    own.iter().copied().filter(|it| [None, copy].contains(&copy_of(it))),
+                    now_ms,
+                );
+                let times = times_ms(&all, now_ms).into_iter().enumerate();
+                for (at, time_ms) in times.filter(|(at, _)| copy_of(all[*at]) == copy) {
+                    let age_ms = now_ms.saturating_sub(time_ms);
+                    let (backup, later) = (all[at], &all[at + 1..]);
+                    let is_last_of_copy = || copy.is_some() && later.iter().all(|it| copy_of(it).is_none());
+                    let fate = match self.fate(backup, later, age_ms, now_ms) {
+                        // A clone has no id of its own, and its next backup takes its beginning from this one.
+                        Fate::Expired if !self.include_protected && is_last_of_copy() => {
+                            Fate::Protected("it is the last backup of a copy".to_owned())
+                        }
+                        fate => fate,
+                    };
+                    fates.insert(&backup.path, fate);
+                }
             }
         }
         let fate = |backup: &'a Listed| {
@@ -107,7 +133,7 @@ impl Retention {
     pub fn expired_replays(listing: &[Listed], id: &str, now_ms: i64) -> Vec<String> {
         let owner = listing.iter().find(|backup| backup.is_of(id)).and_then(Listed::owner).unwrap_or(id);
         let rules = Retention { keep_last: Some(1), of: Some(owner.to_owned()), ..Retention::default() };
-        let fates = rules.apply(listing, now_ms).unwrap_or_default().into_iter();
+        let fates = rules.apply(listing, &[], now_ms).unwrap_or_default().into_iter();
         let expired =
             fates.filter(|(backup, fate)| backup.purpose == Purpose::Replay && *fate == Fate::Expired);
         expired.map(|(backup, _)| backup.path.clone()).collect()
@@ -189,7 +215,7 @@ mod tests {
 
     /// Returns the times of the backups that have expired at the time 10.
     fn expired(rules: Retention, listing: &[Listed]) -> Option<Vec<i64>> {
-        let fates = rules.apply(listing, 10).ok()?.into_iter();
+        let fates = rules.apply(listing, &[], 10).ok()?.into_iter();
         Some(fates.filter(|(_, fate)| *fate == Fate::Expired).map(|(backup, _)| backup.created_ms).collect())
     }
 

@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use zke_storage::disk::links::{self, SEARCH};
 use zke_storage::disk::owner::{self, Owner};
 
+use crate::log::{Chain, list_ends};
 use crate::{Access, Error, ErrorKind, Links, Listed, Location};
 
 /// The volume that contains the archives, if others can write to it.
@@ -80,6 +81,16 @@ impl Volume {
             }
         });
         Ok(listing)
+    }
+
+    /// See [`list_ends`].
+    pub fn list_ends(
+        &self,
+        location: &Location,
+        access: &Access,
+        backups: &[Listed],
+    ) -> Result<Vec<Chain>, Error> {
+        if self.may_have_log(location) { list_ends(location, access, backups) } else { Ok(Vec::new()) }
     }
 
     /// Whether a destination can have a log archive. On a volume that others can write to, it has none.

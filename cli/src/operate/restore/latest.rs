@@ -44,7 +44,9 @@ pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {
         // Backups without the operator have only an id.
         listing.iter_mut().for_each(|backup| backup.ensemble.clone_from(&backup.ensemble_id));
     }
-    let Some(latest) = zke_backups::latest(&listing, &ensemble, Timestamp::now().as_millisecond())? else {
+    let ends = destination.list_ends(place, &listing).await?;
+    let Some(latest) = zke_backups::latest(&listing, &ends, &ensemble, Timestamp::now().as_millisecond())?
+    else {
         let others = if owners.is_empty() { String::new() } else { format!(". It {}", choice(&owners)) };
         return Err(
             Exit::NotFound.because(format!("{} has no backup of {ensemble}{others}", destination.address))

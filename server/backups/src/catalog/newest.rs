@@ -13,22 +13,27 @@ use crate::manifest::Purpose;
 /// Reads each ensemble's regular backups from the newest, until one has the checksum of its manifest. The others get a
 /// flaw. The oldest is never read, because it replaces no other. `open` returns the stored bytes of a path, or a message.
 pub fn check_newest<R: Read>(listing: &mut [Listed], open: impl Fn(&str) -> Result<R, String>) {
-    let (mut owners, mut flaws) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    let (mut groups, mut flaws) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
     for backup in listing.iter() {
-        owners.entry(backup.owner()).or_default().push(backup);
+        // Beside a copy, the backups of an id are displaced only by its own.
+        for id in [None, Some(&backup.ensemble_id)] {
+            groups.entry((backup.owner(), id)).or_default().push(backup);
+        }
     }
-    for own in owners.into_values() {
+    for own in groups.into_values() {
         let own = oldest_first(own, Timestamp::now().as_millisecond());
         let counts = |backup: &&&Listed| {
             backup.flaw.is_none() && backup.purpose == Purpose::Regular && !backup.is_nested()
         };
-        let newest = own[1..].iter().rev().filter(counts);
-        flaws.extend(
-            newest.map_while(|backup| Some((backup.path.clone(), flaw(backup, open(&backup.path))?))),
-        );
+        for backup in own[1..].iter().rev().filter(counts) {
+            if flaws.entry(backup.path.clone()).or_insert_with(|| flaw(backup, open(&backup.path))).is_none()
+            {
+                break;
+            }
+        }
     }
     for backup in listing {
-        backup.flaw = flaws.remove(&backup.path).or(backup.flaw.take());
+        backup.flaw = flaws.remove(&backup.path).flatten().or(backup.flaw.take());
     }
 }
 

@@ -197,7 +197,7 @@ impl<'a> Branch<'a> {
     pub fn is_likely_of(&self, backup: &Listed) -> bool {
         match self.fit(backup) {
             Fit::No => false,
-            Fit::Possible => backup.made_ms() >= self.chains[0].id.began_ms,
+            Fit::Possible => backup.made_ms().saturating_add(SKEW_MS) >= self.chains[0].id.began_ms,
             _ => true,
         }
     }

@@ -125,7 +125,8 @@ impl<'a> Timeline<'a> {
                 (None, None) => {
                     let is_older = backup.made_ms() > last.time_ms && backup.stored_ms > Some(last.stored_ms);
                     let is_refuted = is_older || branch.fit(backup) == Fit::No;
-                    is_elsewhere && time_ms > backup.made_ms() || is_further && !is_refuted
+                    is_elsewhere && time_ms > backup.made_ms().saturating_add(SKEW_MS)
+                        || is_further && !is_refuted
                 }
             }
         };
@@ -155,7 +156,7 @@ impl<'a> Timeline<'a> {
                 .all(|(other, _, base)| other == at || !self.may_follow_rollback(reach, base))
                 .then_some(*at)
         };
-        let chosen = choose(&candidates, &self.of, self.now_ms, settle)?;
+        let chosen = choose(&candidates, self.chains, &self.of, self.now_ms, settle)?;
         chosen.and_then(|chosen| self.listing.iter().find(|it| it.path == chosen.path)).ok_or_else(|| {
             Error::new(ErrorKind::NotFound, format!("the destination has no backup of {}", self.of))
         })

@@ -3,11 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::branch::branches;
+use super::clock::SKEW_MS;
+use super::copies::{branch_of, last_chunk};
 use super::order::oldest_first;
 use super::resume::{Gap, Stock};
 use crate::catalog::Listed;
 use crate::encryption::KeysId;
-use crate::log::{ChainId, Position};
+use crate::log::{Chain, ChainId, Position};
+use crate::manifest::Purpose;
 
 /// The number of branches that a backup compares with its member. Each costs one read of the log.
 const BRANCHES_MAX: usize = 7;
@@ -51,6 +54,10 @@ pub struct Seen {
     /// One chain of each branch whose end contradicted the log of the member.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub forked: Vec<ChainId>,
+    /// The time of the first backup of this ensemble id, raised above all times that it saw. 0 if it has recorded none.
+    pub id_began_ms: i64,
+    /// The same for the first backup that agrees with this one about the branches.
+    pub branch_began_ms: i64,
 }
 
 impl Seen {
@@ -64,23 +71,72 @@ impl Seen {
         let after = own().filter_map(|backup| Some(backup.seen()?.serial)).max().unwrap_or(0);
         let unnumbered = oldest_first(own().filter(|backup| backup.seen().is_none()), created_ms);
         let unnumbered = unnumbered.into_iter().rev().filter_map(short_checksum).take(UNNUMBERED_MAX);
+        let chains = Vec::from_iter(stock.chains.iter().filter(|chain| chain.ensemble == stock.ensemble));
+        let id = stock.ensemble.to_string();
+        let earlier =
+            Vec::from_iter(own().filter(|backup| backup.is_of(&id) && Self::is_expected_of(backup)));
+        let records = Vec::from_iter(earlier.iter().filter_map(|backup| backup.seen()));
+        // An archiver may still continue a chain whose chunks are all deleted.
+        let known = records.iter().filter_map(|record| record.newest_chain);
         let mut seen = Seen {
             serial: created_ms.max(after.saturating_add(1)),
             after,
             unnumbered: unnumbered.map(str::to_owned).collect(),
-            newest_chain: stock.chains.iter().map(|chain| chain.id).max(),
+            newest_chain: chains.iter().map(|chain| chain.id).chain(known).max(),
             ..Seen::default()
         };
-        for branch in branches(&stock.chains).iter().rev().take(BRANCHES_MAX) {
+        let mut unknown = Vec::new();
+        for branch in
+            branches(&stock.chains).iter().rev().filter(|it| it.ensemble == stock.ensemble).take(BRANCHES_MAX)
+        {
             let (chain, tip) = branch.tip();
             match compare(tip.name.end) {
                 Ok(None) => seen.continued.push(chain),
                 Ok(Some(Gap::OtherHistory)) => seen.forked.push(chain),
-                // Nothing is proven, so later decisions use the positions.
-                Ok(Some(Gap::Purged)) | Err(_) => {}
+                Ok(Some(Gap::Purged)) | Err(_) => unknown.push(chain),
             }
         }
+        let sealed = stock.chains.iter().filter_map(last_chunk).map(|chunk| chunk.time_ms);
+        // A first backup of another id may still be running, on a machine with another clock.
+        let begun = own().filter_map(|backup| Some(backup.seen()?.id_began_ms.saturating_add(SKEW_MS)));
+        let present_ms = sealed.chain(begun).fold(seen.serial, i64::max);
+        let first_ms = if earlier.is_empty() { present_ms } else { 0 };
+        seen.id_began_ms = records.iter().map(|record| record.id_began_ms).min().unwrap_or(first_ms);
+        seen.branch_began_ms = seen.inherit(&records, &chains, unknown).unwrap_or(present_ms);
         seen
+    }
+
+    /// Whether this is a finished backup of the kind that lists its destination.
+    pub fn is_expected_of(backup: &Listed) -> bool {
+        backup.purpose == Purpose::Regular && backup.artifact.is_some() && !backup.is_nested()
+    }
+
+    /// Returns the beginning of the history that the member continues. Adds the `unknown` chains that contradict it.
+    fn inherit(&mut self, records: &[&Seen], chains: &[&Chain], mut unknown: Vec<ChainId>) -> Option<i64> {
+        let has = |all: &[ChainId], one: &ChainId| {
+            all.iter().any(|it| branch_of(chains, *it) == branch_of(chains, *one))
+        };
+        let shares = |own: &[ChainId], others: &[ChainId]| own.iter().any(|chain| has(others, chain));
+        let is_own = |record: &&&Seen| {
+            (shares(&self.continued, &record.continued) || shares(&self.forked, &record.forked))
+                && !shares(&self.forked, &record.continued)
+                && !shares(&self.continued, &record.forked)
+        };
+        let own = Vec::from_iter(records.iter().filter(is_own));
+        unknown.retain(|chain| own.iter().any(|record| has(&record.forked, chain)));
+        self.forked.extend(unknown);
+        // Another history has seen this one, and may have displaced all its backups.
+        let is_contested =
+            |id: &ChainId| has(&self.continued, id) && records.iter().any(|it| has(&it.forked, id));
+        let contested = chains.iter().map(|chain| chain.id).filter(is_contested);
+        own.iter().map(|record| record.branch_began_ms).min().or(contested.map(|chain| chain.began_ms).min())
+    }
+
+    /// Whether one member had the end of a chain that contradicted the other member.
+    pub(super) fn contradicts(&self, other: &Seen) -> bool {
+        let refutes =
+            |one: &Seen, other: &Seen| one.forked.iter().any(|chain| other.continued.contains(chain));
+        refutes(self, other) || refutes(other, self)
     }
 
     /// Whether `other` was complete before this backup began.

@@ -71,6 +71,8 @@ fn compare(one: &Listed, other: &Listed, now_ms: i64) -> Option<Ordering> {
     match (follows(one, other), follows(other, one)) {
         (true, false) => return Some(Ordering::Greater),
         (false, true) => return Some(Ordering::Less),
+        // A clone and its original have made them at the same time.
+        _ if one.seen().zip(other.seen()).is_some_and(|(one, other)| one.contradicts(other)) => return None,
         _ => {}
     }
     let date = credible(dated, [one, other].map(|backup| is_future(backup.created_ms, now_ms)));
@@ -78,6 +80,7 @@ fn compare(one: &Listed, other: &Listed, now_ms: i64) -> Option<Ordering> {
     match by_position(one, other) {
         // Both have the same tree, unless the disks were rolled back.
         Some(Ordering::Equal) => store.or(date).or(Some(dated.reverse())),
+        Some(position) if are_simultaneous(one, other) => Some(position),
         // A rollback of all disks, and a wrong clock that also dates the files, look alike.
         Some(position) => {
             let opposes = |clock| clock == Some(position.reverse());
@@ -94,6 +97,13 @@ fn compare(one: &Listed, other: &Listed, now_ms: i64) -> Option<Ordering> {
             }),
         },
     }
+}
+
+/// Whether two backups that do not follow each other ran at the same time, so that their dates say nothing.
+fn are_simultaneous(one: &Listed, other: &Listed) -> bool {
+    // If both have listed the destination, neither was complete when the other began.
+    let apart_ms = if one.seen().and(other.seen()).is_some() { UPLOAD_MS } else { SKEW_MS };
+    one.created_ms.abs_diff(other.created_ms) <= apart_ms.unsigned_abs() && !is_mutant("exact-dates")
 }
 
 /// Returns the order that a clock gives, unless only the later of its two times is in the future. If both are, the

@@ -9,6 +9,7 @@ use zke_tree::EnsembleId;
 use zke_wire::Zxid;
 
 use super::branch::{Branch, Fit, Mark, branches, is_base};
+use super::clock::SKEW_MS;
 use super::order::{UPLOAD_MS, oldest_first};
 use crate::catalog::Listed;
 use crate::log::{Chain, ChainId};
@@ -139,16 +140,20 @@ pub(super) fn base<'a>(branch: &Branch<'_>, backup: &'a Listed) -> Option<(usize
     let number = branch.stretches.partition_point(|stretch| stretch.first.saturating_sub(1) <= place.index);
     let (number, at) = (number.checked_sub(1)?, branch.seals_before(place.index));
     let sealed = branch.seals.get(at).filter(|_| at < branch.stretches[number].seals.end)?;
-    // A date is too early if an earlier state has a later time, or if only the seal agrees with the store.
+    // A date is too early if an earlier state has a much later time, or if only the seal agrees with the store.
     let is_late = |time_ms: i64, stored_ms: i64| stored_ms.saturating_sub(time_ms) > UPLOAD_MS;
-    let is_wrong = branch.seals[..at].last().is_some_and(|seal| seal.time_ms > backup.created_ms)
+    let earliest_ms = branch.seals[..at].last().map_or(i64::MIN, |seal| seal.time_ms);
+    let is_wrong = earliest_ms > backup.created_ms.saturating_add(SKEW_MS)
         || backup.stored_ms.is_some_and(|ms| is_late(backup.created_ms, ms))
             && !is_late(sealed.time_ms, sealed.stored_ms);
     // Between an earlier backup and the beginning of the branch, the ensemble may have had other trees.
     let is_inherited = !branch.is_first
         && !branch.precedes(backup).unwrap_or(backup.made_ms() >= branch.chains[0].id.began_ms);
-    let time_ms =
-        if is_wrong || is_inherited { sealed.time_ms } else { backup.created_ms.min(sealed.time_ms) };
+    let time_ms = if is_wrong || is_inherited {
+        sealed.time_ms
+    } else {
+        backup.created_ms.max(earliest_ms).min(sealed.time_ms)
+    };
     Some((number, Base { backup, index: place.index, zxid: place.zxid, time_ms, fit }))
 }
 

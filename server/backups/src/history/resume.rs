@@ -16,7 +16,7 @@ use crate::log::{Chain, ChainId, Note, Position};
 /// The number of backups after the last chunk that are compared with the member. Each costs one read of its log.
 const COMPARED_MAX: usize = 64;
 
-/// The chains of one ensemble id, and backups of the same destination.
+/// The chains of one ensemble id, and backups of the same destination. For its first backup, the chains of all ids.
 pub struct Stock {
     pub ensemble: EnsembleId,
     /// In the order of their ids.

@@ -28,6 +28,7 @@ pub struct Timeline<'a> {
     /// The archive that the user has named.
     pub(super) named: Option<&'a Listed>,
     pub(super) listing: &'a [Listed],
+    pub(super) chains: &'a [Chain],
     ids: BTreeSet<&'a str>,
     /// It has only the reaches of this ensemble.
     pub(super) atlas: Atlas<'a>,
@@ -67,7 +68,7 @@ impl<'a> Timeline<'a> {
         let ids = BTreeSet::from_iter(own.filter_map(|backup| backup.ensemble_id.as_deref()));
         atlas.reaches.retain(|reach| ids.contains(&*reach.period.ensemble_id.to_string()));
         let named = listing.iter().find(|backup| Some(&*backup.path) == named);
-        Ok(Timeline { of, named, listing, ids, atlas, now_ms })
+        Ok(Timeline { of, named, listing, chains, ids, atlas, now_ms })
     }
 
     /// Whether the ensemble has backups with this id.

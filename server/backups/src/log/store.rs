@@ -51,6 +51,23 @@ pub fn list_periods(
     Ok(periods(&LogStore::open(destination, access)?.chains()?, backups, Timestamp::now().as_millisecond()))
 }
 
+/// Lists the last chunk of each chain, if `backups` are of several histories. They show which history has continued.
+///
+/// # Errors
+/// Only if the store is unreachable, because backups can be used without the right to list the log.
+pub fn list_ends(destination: &Location, access: &Access, backups: &[Listed]) -> Result<Vec<Chain>, Error> {
+    let differs = |backup: &Listed| {
+        backup.ensemble_id != backups[0].ensemble_id || backup.seen().is_some_and(|it| !it.forked.is_empty())
+    };
+    if !backups.iter().any(differs) {
+        return Ok(Vec::new());
+    }
+    match LogStore::open(destination, access)?.all_ends() {
+        Err(error) if error.kind != ErrorKind::StoreUnreachable => Ok(Vec::new()),
+        ends => ends,
+    }
+}
+
 impl LogStore {
     pub fn open(destination: &Location, access: &Access) -> Result<LogStore, Error> {
         let medium = match destination {
@@ -81,9 +98,14 @@ impl LogStore {
         self.chains_in(&format!("{LOG_FOLDER}/{ensemble}"), &|_| u64::MAX)
     }
 
+    /// Like [`Self::ends`], for all ensembles.
+    pub fn all_ends(&self) -> Result<Vec<Chain>, Error> {
+        self.chains_in(LOG_FOLDER, &|_| u64::MAX)
+    }
+
     /// Returns the highest epoch in the archived logs.
     pub fn epoch(&self) -> Result<u64, Error> {
-        Ok(stored_epoch(&[], &self.chains_in(LOG_FOLDER, &|_| u64::MAX)?))
+        Ok(stored_epoch(&[], &self.all_ends()?))
     }
 
     /// Lists a folder. Of the chunks of a chain that end before the index that `from` returns, it keeps only the last.

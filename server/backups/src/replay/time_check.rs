@@ -11,9 +11,6 @@ use crate::history::{SKEW_MS, Window, set_back};
 use crate::log::Record;
 use crate::moment::Moment;
 
-/// The time by which a change in a seal is usually later than the seal: that of a read barrier without an election.
-const BARRIER_MS: i64 = 1_000;
-
 pub(super) struct TimeCheck {
     until_ms: i64,
     window: Window,
@@ -66,11 +63,8 @@ impl TimeCheck {
             (_, Some(time_ms)) if time_ms <= until_ms => Err(refusal(until_ms, reached, last)),
             (Step::Sealed(seal), _) => {
                 // The seal has a change that is dated after it.
-                let latest_ms = match seal.time_ms <= until_ms {
-                    true => seal.time_ms.saturating_add(BARRIER_MS),
-                    false => end_ms.saturating_add(SKEW_MS),
-                };
-                if omitted_ms > Some(latest_ms) {
+                let sealed_ms = if seal.time_ms <= until_ms { seal.time_ms } else { end_ms };
+                if omitted_ms > Some(sealed_ms.saturating_add(SKEW_MS)) {
                     Err(refusal(until_ms, reached, seal.zxid))
                 } else {
                     watch(step)

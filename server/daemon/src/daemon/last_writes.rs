@@ -1,6 +1,7 @@
 //! Lets the archiver store the writes that this member has acknowledged, before the process stops.
 //!
-//! All members may be stopping, so the archiver can read them without a quorum. The wait is bounded.
+//! All members may be stopping, so the archiver can read them without a quorum. The wait is bounded, and ends when the
+//! archiver reports that it cannot help.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +39,7 @@ impl Daemon {
     pub(crate) fn announce_stop(&self) {
         let report = self.log_archive.lock().get(Instant::now());
         let has_served = self.last_writes.served.lock().is_some_and(|at| at.elapsed() < SILENCE_MAX);
-        if has_served && report.is_some_and(|report| report.heeds_stops && !report.chain.is_empty()) {
+        if has_served && report.is_some_and(|report| !report.chain.is_empty()) {
             *self.last_writes.awaited_index.lock() = Some(u64::MAX);
         }
     }
@@ -55,7 +56,8 @@ impl Daemon {
             if report.stored_index >= applied {
                 return;
             }
-            if begun.elapsed() > WAIT_MAX || Duration::from_millis(report.silent_ms) > SILENCE_MAX {
+            let can_help = report.heeds_stops && Duration::from_millis(report.silent_ms) <= SILENCE_MAX;
+            if !can_help || begun.elapsed() > WAIT_MAX {
                 return tracing::warn!(
                     applied,
                     archived = report.stored_index,

@@ -3,6 +3,10 @@
 mod histories;
 pub mod scene;
 
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
 use rustix::process::Signal;
 use zke_kit::ports::free_ports;
 
@@ -69,4 +73,33 @@ fn members_that_stop_together_wait_until_their_last_writes_are_archived() {
     assert!(scene.members[2].wait_end().unwrap().success());
     drop(archiver);
     scene.expect("latest", &last);
+}
+
+#[test]
+fn while_the_store_fails_a_member_stops_at_once_and_keeps_its_log_after_the_restart() {
+    let _turn = turn();
+    let mut scene = Scene::new(1, "snapCount=100\n");
+    let archiver = scene.start(&mut scene.archiver(1));
+    let (log, away) = (Path::new(&scene.to).join("zke-log"), scene.temp.path().join("away"));
+    signal(&archiver, Signal::STOP);
+    fs::rename(&log, &away).unwrap();
+    fs::write(&log, "").unwrap();
+    signal(&archiver, Signal::CONT);
+    // Without an archiver, this number of entries is purged.
+    let kept = scene.write(1_300);
+    scene.wait_report("a lasting failure", |report| !report.heeds_stops);
+    let begun = Instant::now();
+    scene.members[0].terminate().unwrap();
+    assert!(begun.elapsed() < Duration::from_secs(12) && scene.server().log().contains("keep this disk"));
+
+    drop(archiver);
+    scene.members[0].start().unwrap();
+    scene.write(200);
+    fs::remove_file(&log).unwrap();
+    fs::rename(&away, &log).unwrap();
+    let archiver = scene.start(&mut scene.archiver(1));
+    assert!(scene.wait_archived().heeds_stops);
+    scene.expect(kept.zxid(), &kept);
+    terminate(archiver);
+    scene.wait_report("the last report", |report| !report.heeds_stops);
 }

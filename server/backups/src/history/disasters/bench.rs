@@ -60,8 +60,9 @@ fn decisions_about_a_large_destination() {
         measure(&format!("plan until {moment}"), &plan);
     }
     measure("prune", &|| {
-        let fates =
-            Retention { keep_last: Some(500), ..Retention::default() }.apply(backups, now_ms).unwrap();
+        let fates = Retention { keep_last: Some(500), ..Retention::default() }
+            .apply(backups, chains, now_ms)
+            .unwrap();
         let kept = Vec::from_iter(fates[500..].iter().map(|(backup, _)| *backup));
         unneeded(chains, &kept, now_ms).len() as u64 == CHUNKS / 2
     });

@@ -1,6 +1,6 @@
 //! The rules that must hold after each step.
 
-use super::ensemble::TreeId;
+use super::ensemble::{TreeId, load};
 use super::store::{Backup, Object, Reader};
 use super::world::{NAME, Process, World};
 use crate::encryption::KeysId;
@@ -9,7 +9,6 @@ use crate::history::{Period, Timeline, periods};
 use crate::latest::latest;
 use crate::manifest::Purpose;
 use crate::moment::Moment;
-use crate::replay::replay;
 use crate::retention::Retention;
 
 impl World {
@@ -99,7 +98,7 @@ impl World {
             // The chain may have been deleted, if another one has the same entries.
             let Moment::ZxidIn(zxid, _) = moment else {
                 match self.restore(&timeline, moment, None) {
-                    Err(_) if self.past.damage => continue,
+                    Err(_) if self.is_harmed(moment) => continue,
                     found if found == Ok(tree) => continue,
                     found => {
                         return Err(format!("after the prune, latest gives {found:?} instead of {tree}"));
@@ -124,11 +123,11 @@ impl World {
     fn check_latest_backup(&self) -> Result<(), String> {
         let (listing, mut backups) = (self.store.listing(), self.store.backups.iter());
         let newest = backups.clone().rfind(|backup| backup.content.listed.purpose == Purpose::Regular);
-        match (latest(&listing, NAME, self.clock(Process::Command)), newest) {
+        match (latest(&listing, &self.store.chains(), NAME, self.clock(Process::Command)), newest) {
             (Ok(Some(chosen)), Some(newest))
                 if backups.any(|it| it.content.listed == *chosen && it.end.tree == newest.end.tree) => {}
             (Ok(None) | Err(_), None) => {}
-            (Err(_), Some(newest)) if self.is_ambiguous() || newest.content.listed.flaw.is_some() => {}
+            (Err(_), Some(newest)) if self.is_latest_ambiguous() || newest.content.listed.flaw.is_some() => {}
             (chosen, _) => {
                 return Err(format!("the latest backup is {:?}", chosen.map(|it| it.map(|it| &it.path))));
             }
@@ -148,7 +147,7 @@ impl World {
             Ok(tree) if Some(tree) == expected => self.restores += 1,
             Ok(tree) => return Err(format!("latest gives the tree {tree} instead of {expected:?}")),
             Err(_) if expected.is_none() => {}
-            Err(error) if error.kind == ErrorKind::NotCovered && (self.past.gap || self.past.parallel) => {}
+            Err(error) if error.kind == ErrorKind::NotCovered && self.past.gap => {}
             Err(error) => self.expect_excuse(Moment::Latest, &error)?,
         }
         Ok(())
@@ -171,15 +170,17 @@ impl World {
         let Some(&zxid) = self.random.pick(&zxids) else { return Ok(()) };
         let trees = Vec::from_iter(periods.iter().filter_map(|period| tree_in(period, zxid)));
         let (expected, moment) = (tree_in(period, zxid), timeline.unique(zxid, period.chain));
-        // A lost chunk can hide a rollback from the archiver. The model then has only the later history of its chain.
-        let is_known = !(self.past.damage && self.past.fork);
+        let had = |period: &Period, tree| {
+            tree_in(period, zxid).is_none_or(|own| own == tree)
+                || self.replaced.contains(&(period.chain, zxid, tree))
+        };
         match self.restore(timeline, moment, None) {
-            Ok(tree) if Some(tree) == expected || !is_known => self.restores += 1,
+            Ok(tree) if had(period, tree) => self.restores += 1,
             Ok(tree) => return Err(format!("{moment} gives the tree {tree} instead of {expected:?}")),
-            Err(error) => self.expect_excuse(moment, &error)?,
+            Err(error) => self.expect_excuse(Moment::ZxidIn(zxid, period.chain), &error)?,
         }
         match self.restore(timeline, Moment::Zxid(zxid), None) {
-            Ok(tree) if is_known && trees.iter().any(|other| *other != tree) => {
+            Ok(tree) if !periods.iter().all(|period| had(period, tree)) => {
                 Err(format!("{zxid} gives the tree {tree}, but the periods have {trees:?}"))
             }
             _ => Ok(()),
@@ -230,16 +231,50 @@ impl World {
 
     /// Checks that the reason of a refusal is true.
     fn expect_excuse(&self, moment: Moment, error: &Error) -> Result<(), String> {
+        let is_harmed = self.is_harmed(moment);
         let is_true = match error.kind {
-            ErrorKind::Corrupt => self.past.damage,
-            ErrorKind::DigestMismatch => self.past.fork && (self.past.weak_evidence || self.past.damage),
+            ErrorKind::Corrupt | ErrorKind::WrongKey => is_harmed,
+            ErrorKind::DigestMismatch => self.past.fork && (self.past.weak_evidence || is_harmed),
             ErrorKind::NotCovered if error.message.contains("several histories") => {
-                self.past.weak_evidence || self.past.damage || self.past.wrong_clock || self.past.parallel
+                self.past.weak_evidence || is_harmed || self.past.wrong_clock
             }
-            ErrorKind::WrongKey => self.past.damage,
-            _ => self.past.damage || self.is_ambiguous(),
+            _ if moment == Moment::Latest => is_harmed || self.is_latest_ambiguous(),
+            _ => is_harmed || self.is_ambiguous(),
         };
         if is_true { Ok(()) } else { Err(format!("{moment} is refused without a reason: {error}")) }
+    }
+
+    /// Whether damage can concern a moment: no backup leads to it that was made after the last damage.
+    fn is_harmed(&self, moment: Moment) -> bool {
+        let leads = |backup: &Object<Backup>| match moment {
+            Moment::Time(time_ms) => {
+                // After a wrong clock, its date or its last write can make the replay begin earlier.
+                let Backup { listed, snapshot, true_ms, .. } = &backup.content;
+                *true_ms <= time_ms
+                    && listed.created_ms == *true_ms
+                    && load(snapshot).now().wall_ms <= time_ms
+            }
+            Moment::ZxidIn(zxid, chain) => {
+                let mut own = self.store.chunks.iter().filter(|((_, id, _), _)| *id == chain);
+                backup.end.zxid <= zxid
+                    && own.any(|(_, it)| it.life == backup.life && it.end.index > backup.end.index)
+            }
+            _ => true,
+        };
+        let regular = self.store.backups.iter().filter(|it| it.content.listed.purpose == Purpose::Regular);
+        // A backup without a fingerprint needs a seal, and may be no further than a damaged one.
+        let is_sound = |backup: &&Object<Backup>| {
+            let Backup { listed, header, true_ms, .. } = &backup.content;
+            let mut own = self.store.chunks.iter().filter(|((id, ..), _)| *id == header.ensemble);
+            let needs_damaged = own.any(|(_, it)| it.is_damaged && it.end.index >= backup.end.index);
+            *true_ms > self.past.damaged_ms && (listed.position().is_some() || !needs_damaged)
+        };
+        self.past.damage && !regular.filter(is_sound).any(leads)
+    }
+
+    /// A backup that has listed the destination ends each doubt about the latest one.
+    fn is_latest_ambiguous(&self) -> bool {
+        self.is_ambiguous() && self.store.backups.iter().all(|backup| backup.content.listed.seen().is_none())
     }
 
     fn is_ambiguous(&self) -> bool {
@@ -252,8 +287,6 @@ impl World {
         moment: Moment,
         keys: Option<KeysId>,
     ) -> Result<TreeId, Error> {
-        let (plan, reader) = (timeline.plan(moment)?, Reader(&self.store, keys));
-        let (digest, _) = replay(&reader, &plan, &mut |_| Ok(()), &mut |tree| Ok(tree.state().digest()))?;
-        Ok(self.trees.by_digest[&digest])
+        Reader(&self.store, keys).restore(timeline, moment, &self.trees)
     }
 }

@@ -4,15 +4,19 @@ use std::collections::BTreeMap;
 
 use zke_storage::chunk::Seal;
 use zke_storage::{ArchiveHeader, Entry};
-use zke_tree::{EnsembleId, State};
+use zke_tree::{EnsembleId, MemberId, State};
 
-use super::ensemble::{Point, load};
+use super::ensemble::{Ensemble, Point, TreeId, Trees, load};
+use super::world::{NAME, listed};
+use crate::archive::Verified;
 use crate::catalog::Listed;
 use crate::encryption::KeysId;
 use crate::error::{Error, ErrorKind};
-use crate::history::{Stock, needed_from};
-use crate::log::{Chain, ChainId, Chunk, Loaded, Note};
-use crate::replay::{Notice, Shelf};
+use crate::history::{Lineage, Seen, Stock, Timeline, needed_from, unneeded};
+use crate::log::{Chain, ChainId, Chunk, Loaded, Note, Position};
+use crate::moment::Moment;
+use crate::replay::{Notice, Shelf, replay};
+use crate::retention::{Fate, Retention};
 
 type ChunkContent = (Vec<Entry>, Option<Seal>);
 
@@ -72,9 +76,66 @@ impl Store {
         }
         Stock { ensemble, chains, backups: self.listing() }
     }
+
+    /// Returns what a backup lists.
+    pub fn whole(&self, ensemble: EnsembleId) -> Stock {
+        Stock { ensemble, chains: self.chains(), backups: self.listing() }
+    }
+
+    pub fn expired(&self, rules: &Retention, now_ms: i64) -> Vec<String> {
+        let listing = self.listing();
+        let fates = rules.apply(&listing, &self.chains(), now_ms).unwrap().into_iter();
+        fates.filter(|(_, fate)| *fate == Fate::Expired).map(|(backup, _)| backup.path.clone()).collect()
+    }
+
+    /// Deletes backups, and the chunks that the others do not need. Returns these chunks.
+    pub fn prune(&mut self, expired: &[String], now_ms: i64) -> Vec<(ChainId, Chunk)> {
+        self.backups.retain(|backup| !expired.contains(&backup.content.listed.path));
+        let (listing, mut deleted) = (self.listing(), Vec::new());
+        for chains in self.chains().chunk_by(|one, other| one.ensemble == other.ensemble) {
+            let id = chains[0].ensemble;
+            let kept = Vec::from_iter(listing.iter().filter(|backup| backup.is_of(&id.to_string())));
+            for (chain, chunk) in unneeded(chains, &kept, now_ms) {
+                self.chunks.remove(&(id, chain, chunk));
+                deleted.push((chain, chunk));
+            }
+        }
+        deleted
+    }
+}
+
+impl Backup {
+    /// Captures a regular backup. Its name consists of a random number and a unique one.
+    pub fn new(
+        of: &mut Ensemble,
+        [random, unique]: [usize; 2],
+        keys: KeysId,
+        seen: Option<Seen>,
+        created_ms: i64,
+        true_ms: i64,
+    ) -> Backup {
+        let page = of.page(None, 0);
+        let position = Some(Position::before(page.first).after(&page.entries));
+        let (ensemble, last, zxid) = (of.id, of.last(), of.end().zxid);
+        let (member, server_version) = (MemberId(1), String::new());
+        let header = ArchiveHeader { ensemble, member, last, zxid, created_ms, server_version, spec: None };
+        let (path, sha256) = (format!("{ensemble}/{random}-{unique}.zks"), format!("{unique:012x}"));
+        let listed = Listed {
+            ensemble: Some(NAME.to_owned()),
+            lineage: Some(Lineage { keys: Some(keys), position, seen }),
+            ..listed(Verified { path, size_bytes: 1, sha256, header: header.clone() })
+        };
+        Backup { listed, header, snapshot: of.snapshot(), true_ms }
+    }
 }
 
 impl Reader<'_> {
+    pub fn restore(&self, timeline: &Timeline<'_>, moment: Moment, trees: &Trees) -> Result<TreeId, Error> {
+        let (digest, _) =
+            replay(self, &timeline.plan(moment)?, &mut |_| Ok(()), &mut |tree| Ok(tree.state().digest()))?;
+        Ok(trees.by_digest[&digest])
+    }
+
     fn open<'a, T>(&self, object: &'a Object<T>) -> Result<&'a T, Error> {
         match object {
             _ if self.1.is_some_and(|keys| keys != object.keys) => {

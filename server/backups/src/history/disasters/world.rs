@@ -12,7 +12,7 @@ use crate::archive::Verified;
 use crate::catalog::{Flaw, FlawKind, Listed};
 use crate::encryption::KeysId;
 use crate::history::epoch::EPOCH_MS;
-use crate::history::{Cause, Gap, Resumption, Seen, epoch_above, stored_epoch};
+use crate::history::{Cause, Gap, Patience, Resumption, Seen, epoch_above, stored_epoch};
 use crate::log::{ChainId, Chunk, Note, Pending, Position};
 use crate::manifest::Purpose;
 use crate::retention::Retention;
@@ -306,7 +306,15 @@ impl World {
         match self.archivers[number].filter(|(_, end)| self.live.has(end.next) && !self.random.one_in(6)) {
             Some((chain, end)) => self.store_chunk(number, chain, end),
             None => {
-                let resumption = self.resume()?;
+                let mut resumption = self.resume()?;
+                // While this archiver waits, the other one stores its next chunk.
+                if Patience::default().waits(&self.store.whole(self.live.id), resumption, 0, 0)
+                    && let Some((chain, end)) =
+                        self.archivers[1 - number].filter(|(_, end)| self.live.has(end.next))
+                {
+                    self.store_chunk(1 - number, chain, end)?;
+                    resumption = self.resume()?;
+                }
                 if self.begin(number, resumption)? && !self.random.one_in(5) {
                     self.back_up(Purpose::Regular);
                 }
@@ -372,7 +380,7 @@ impl World {
     fn back_up(&mut self, purpose: Purpose) {
         self.now_ms += 1;
         let (id, created_ms) = (self.live.id, self.clock(Process::Backup));
-        let stock = self.store.stock(id, self.keys, created_ms);
+        let stock = self.store.whole(id);
         let lists = self.writers == Writers::Present && purpose == Purpose::Regular;
         let seen = lists.then(|| Seen::new(&stock, created_ms, |at| self.live.compare(at)));
         let name = [self.random.below(100), self.story.len()];

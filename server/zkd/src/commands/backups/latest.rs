@@ -29,7 +29,8 @@ impl Latest {
         let Latest { destination, ensemble, .. } = self;
         let access = self.store.load()?;
         let listing = self.volume.list(destination, &access)?;
-        let Some(chosen) = zke_backups::latest(&listing, ensemble, now_ms())? else {
+        let ends = self.volume.list_ends(destination, &access, &listing)?;
+        let Some(chosen) = zke_backups::latest(&listing, &ends, ensemble, now_ms())? else {
             let message = format!("{destination} has no backup of {ensemble}");
             return Ok(Report { latest: Some(zke_report::Latest::default()), ..Report::succeeded(message) });
         };

@@ -18,8 +18,15 @@ use zke_backups::volume::Volume;
 /// Lists the destination. Call it before the capture, so that everything in the result is older than the backup.
 pub(crate) fn list(to: &Location, volume: &Volume, access: &Access, ensemble: EnsembleId) -> Outcome<Stock> {
     let backups = volume.list_ensembles(to, access)?;
-    let chains =
-        if volume.may_have_log(to) { LogStore::open(to, access)?.ends(ensemble)? } else { Vec::new() };
+    let id = ensemble.to_string();
+    let chains = match volume.may_have_log(to).then(|| LogStore::open(to, access)).transpose()? {
+        Some(log) if backups.iter().any(|backup| backup.is_of(&id) && Seen::is_expected_of(backup)) => {
+            log.ends(ensemble)?
+        }
+        // The logs of other ensembles may belong to other users.
+        Some(log) => log.all_ends().or_else(|_| log.ends(ensemble))?,
+        None => Vec::new(),
+    };
     Ok(Stock { ensemble, chains, backups })
 }
 

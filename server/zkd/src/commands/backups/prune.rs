@@ -77,9 +77,11 @@ impl Prune {
     }
 
     fn expired(&self) -> Outcome<Vec<PathBuf>> {
-        let listing = self.volume.list_checked(&self.dir, &self.store.load()?)?;
+        let access = self.store.load()?;
+        let listing = self.volume.list_checked(&self.dir, &access)?;
+        let ends = self.volume.list_ends(&self.dir, &access, &listing)?;
         let mut expired = Vec::new();
-        for (backup, fate) in self.retention.apply(&listing, now_ms())? {
+        for (backup, fate) in self.retention.apply(&listing, &ends, now_ms())? {
             match fate {
                 Fate::Kept => {}
                 Fate::Protected(reason) => eprintln!("keeping {}: {reason}", backup.path),

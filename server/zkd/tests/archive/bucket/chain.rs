@@ -129,12 +129,14 @@ fn while_the_store_is_down_writes_continue_and_a_burst_is_kept_for_the_archiver(
     let report = scene.wait_archived();
     assert_eq!(report.gap_from_ms, 0, "{report:?}");
 
-    // A restarted member keeps nothing until it hears from an archiver.
+    // Without its note, a member keeps nothing, as after an hour without an archiver.
     terminate(archiver);
     scene.members[0].kill().unwrap();
+    fs::remove_file(scene.server().data().join("has-archiver")).unwrap();
     scene.members.start_all().unwrap();
     let lost = burst(&scene);
     let _archiver = start(&scene).unwrap();
+    scene.wait_report("the wait for another archiver", |report| report.problem.contains("another archiver"));
     let report = scene.wait_archived();
     assert!(report.gap_from_ms > 0 && report.gap_reason.contains("purged"), "{report:?}");
     scene.expect("latest", &archived(&scene, 5));

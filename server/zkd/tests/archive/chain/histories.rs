@@ -52,6 +52,46 @@ fn neither_a_wrong_date_nor_a_rollback_makes_an_old_backup_the_latest() {
 }
 
 #[test]
+fn a_copy_beside_its_original_is_not_the_latest_and_displaces_no_backup() {
+    let _turn = turn();
+    let mut original = Scene::new(1, "");
+    original.variables.push(("ZKD_BACKUP_OF", "shop/zk".to_owned()));
+    let (older, newer, data) = (original.back_up(), original.back_up(), original.temp.path().join("drill"));
+    original.restore(&original.replay("latest", &[]), &["--data-dir", text(&data)]);
+    let drill = serve(&data);
+    let copied =
+        original.zkd(&["backup", "--socket", text(&drill.socket()), "--name=drill", "--to", &original.to]);
+    let paths = [older, newer, copied.succeeded()].map(|it| it["path"].as_str().unwrap().to_owned());
+    // All three were made a minute ago.
+    for path in &paths {
+        let manifest = Path::new(&original.to).join(path).with_extension("json");
+        let mut fields: Value = serde_json::from_slice(&fs::read(&manifest).unwrap()).unwrap();
+        for name in ["serial", "after", "idBeganMs"] {
+            let time = &mut fields["lineage"]["seen"][name];
+            *time = (time.as_i64().unwrap() - 60_000).into();
+        }
+        fs::write(manifest, fields.to_string()).unwrap();
+    }
+    let latest = || original.zkd(&["latest", &original.to, "--ensemble=shop/zk"]);
+    assert_eq!(latest().succeeded()["path"], paths[2]);
+
+    let _archiver = original.start(original.archiver(1).arg("--no-backup"));
+    for path in &paths[1..] {
+        latest().failed("LatestUnclear", path);
+        original.replay("latest", &[]).failed("LatestUnclear", path);
+    }
+    let survey = original.zkd(&["survey", &original.to, "--of=shop/zk", "--until-ms=0", "--rebuild"]);
+    assert_eq!(survey.report["survey"]["rebuild"]["log"]["fails"]["reason"], "LatestUnclear");
+    original.zkd(&["prune", "--dir", &original.to, "--keep-last=2"]).succeeded_without_artifact();
+    assert_eq!(original.list(&[]).len(), 3);
+    original.replay("latest", &["--of", &paths[2][..32]]).succeeded();
+
+    let present = original.write(1);
+    original.back_up();
+    original.expect("latest", &present);
+}
+
+#[test]
 fn after_a_change_of_the_key_the_new_one_alone_restores_the_present() {
     let _turn = turn();
     let scene = Scene::new(1, "");

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use zke_backups::Keys;
+use zke_backups::history::Patience;
 use zke_backups::log::{ChainId, ChunkName, EncryptedChunk, LogStore, Pending};
 
 use super::ArchiveLog;
@@ -47,6 +48,8 @@ pub(super) struct Archiver<'a> {
     backup: Option<FirstBackup>,
     /// The last entry that this process has read.
     read_index: Option<u64>,
+    patience: Patience,
+    started: Instant,
 }
 
 struct Round {
@@ -67,11 +70,28 @@ impl<'a> Archiver<'a> {
         let progress = Progress::start(options.to.to_string(), &members, runtime);
         let (stop, apart) = (CancellationToken::new(), options.tls_dir.as_ref().map(|_| SIGNALS_APART));
         runtime.spawn(stop_last(signalled, apart.unwrap_or_default(), progress.stops.clone(), stop.clone()));
-        Ok(Archiver { options, members, runtime, stop, progress, program, backup: None, read_index: None })
+        Ok(Archiver {
+            options,
+            members,
+            runtime,
+            stop,
+            progress,
+            program,
+            backup: None,
+            read_index: None,
+            patience: Patience::default(),
+            started: Instant::now(),
+        })
     }
 
     /// Runs until a signal arrives. Fails if the last chunk cannot be stored then.
     pub fn run(mut self) -> Outcome<String> {
+        let outcome = self.run_rounds().map(|()| self.progress.summary());
+        self.runtime.block_on(self.progress.end());
+        outcome
+    }
+
+    fn run_rounds(&mut self) -> Outcome<()> {
         while !self.stop.is_cancelled() {
             let begun = Instant::now();
             match self.begin() {
@@ -80,7 +100,7 @@ impl<'a> Archiver<'a> {
             }
             self.pause(RETRY_PAUSE.min(self.options.interval()).saturating_sub(begun.elapsed()));
         }
-        Ok(self.progress.summary())
+        Ok(())
     }
 
     fn begin(&mut self) -> Outcome<Round> {
@@ -94,8 +114,13 @@ impl<'a> Archiver<'a> {
         self.members.sort_by_key(|member| *member == first.target);
         let (access, keys) = self.options.secrets()?;
         let store = LogStore::open(&self.options.to, &access)?;
+        let stock = self.progress.of_store(store.recent(first.ensemble, keys.id()));
+        let stock = stock.inspect_err(|_| self.patience = Patience::default())?;
+        let [interval_ms, now_ms] =
+            [self.options.interval(), self.started.elapsed()].map(|it| it.as_millis() as i64);
+        let waits = |resumption| self.patience.waits(&stock, resumption, interval_ms, now_ms);
         let Start { source, pending, needs_backup, mut report } =
-            start::find(&store, keys.id(), first, others)?;
+            start::find(&store, &stock, keys.id(), first, others, waits)?;
         let (chain, mut round) = (pending.chain(), Round { source, pending, store, keys });
         // A new chain must exist before its backup begins.
         if let Some(chunk) = self.store(&mut round)? {
@@ -177,7 +202,7 @@ impl<'a> Archiver<'a> {
     fn store(&self, round: &mut Round) -> Outcome<Option<ChunkName>> {
         let Some(chunk) = round.pending.cut(&round.keys, rand::random())? else { return Ok(None) };
         let mut outcome: Outcome<()> = round.store.write(&chunk).map_err(Into::into);
-        while let Err(failure) = outcome {
+        while let Err(failure) = self.progress.of_store(outcome) {
             if self.stop.is_cancelled() {
                 return Err(failure);
             }

@@ -3,27 +3,40 @@
 //! Each member has its own task, so the reports continue while the store or another member hangs.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use zke_admin::v1::LogArchive;
 use zke_backups::log::ChunkName;
 
 use crate::commands::backups::log_source::{ANSWER_DEADLINE, connect};
 use crate::commands::member::{MemberTarget, within};
-use crate::commands::report::Failure;
+use crate::commands::report::{Failure, Outcome};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval of reports and of reads while a member waits for the archiver before it stops.
 pub(super) const STOP_INTERVAL: Duration = Duration::from_millis(100);
+/// The time after which a failure of the store counts as lasting. It includes a second attempt.
+const LASTING: Duration = Duration::from_secs(5);
+/// Time limit for the last reports. A member that misses its own waits five seconds at most.
+const LAST_REPORT_DEADLINE: Duration = Duration::from_secs(1);
 
 pub(super) struct Progress {
     report: Arc<Mutex<LogArchive>>,
     pub stops: Stops,
-    _senders: JoinSet<()>,
+    ability: Arc<Ability>,
+    senders: JoinSet<()>,
+}
+
+/// The facts that decide whether a stopping member should wait for this archiver.
+#[derive(Default)]
+struct Ability {
+    ended: CancellationToken,
+    store_fails_since: Mutex<Option<Instant>>,
 }
 
 /// For each member, the entry for which it waits before it stops.
@@ -41,11 +54,24 @@ impl Progress {
         let report = Arc::new(Mutex::new(LogArchive { destination, ..LogArchive::default() }));
         let stops =
             Stops(Arc::new(members.iter().map(|member| (member.clone(), Mutex::default())).collect()));
-        let mut senders = JoinSet::new();
+        let (mut senders, ability) = (JoinSet::new(), Arc::<Ability>::default());
         for number in 0..members.len() {
-            senders.spawn_on(send(stops.clone(), number, report.clone()), runtime);
+            senders.spawn_on(send(stops.clone(), number, report.clone(), ability.clone()), runtime);
         }
-        Progress { report, stops, _senders: senders }
+        Progress { report, stops, ability, senders }
+    }
+
+    /// Tells the members that the archiver has ended.
+    pub async fn end(self) {
+        self.ability.ended.cancel();
+        let _ = timeout(LAST_REPORT_DEADLINE, self.senders.join_all()).await;
+    }
+
+    /// Records the outcome of a request to the store, and returns it.
+    pub fn of_store<T>(&self, outcome: Result<T, impl Into<Box<Failure>>>) -> Outcome<T> {
+        let mut since = self.ability.store_fails_since.lock();
+        *since = outcome.is_err().then(|| since.unwrap_or_else(Instant::now));
+        outcome.map_err(Into::into)
     }
 
     /// Whether a stopping member waits for an entry up to `read_index` that is not stored yet.
@@ -109,21 +135,27 @@ pub(super) fn note_stored(report: &mut LogArchive, chunk: ChunkName) {
     }
 }
 
-/// Sends the report to one member for ever. Failures are not printed, because any member may be down.
-async fn send(stops: Stops, number: usize, report: Arc<Mutex<LogArchive>>) {
-    let (member, awaited) = &stops.0[number];
-    let current = || LogArchive { heeds_stops: true, ..report.lock().clone() };
-    loop {
+/// Sends the report to one member until the archiver ends. Failures are not printed, because any member may be down.
+async fn send(stops: Stops, number: usize, report: Arc<Mutex<LogArchive>>, ability: Arc<Ability>) {
+    let ((member, awaited), Ability { ended, store_fails_since }) = (&stops.0[number], &*ability);
+    while !ended.is_cancelled() {
         if let Ok(mut client) = connect(member).await {
-            while let Ok(answer) =
-                within(ANSWER_DEADLINE, "an answer", client.report_log_archive(current())).await
-            {
-                let awaited_index = answer.into_inner().awaited_index;
+            loop {
+                let is_last = ended.is_cancelled();
+                let heeds_stops =
+                    !is_last && store_fails_since.lock().is_none_or(|at| at.elapsed() < LASTING);
+                let current = LogArchive { heeds_stops, ..report.lock().clone() };
+                let awaited_index =
+                    match within(ANSWER_DEADLINE, "an answer", client.report_log_archive(current)).await {
+                        Ok(answer) if !is_last => answer.into_inner().awaited_index,
+                        _ => break,
+                    };
                 *awaited.lock() = awaited_index;
-                sleep(awaited_index.map_or(REPORT_INTERVAL, |_| STOP_INTERVAL)).await;
+                let _ = timeout(awaited_index.map_or(REPORT_INTERVAL, |_| STOP_INTERVAL), ended.cancelled())
+                    .await;
             }
         }
         *awaited.lock() = None;
-        sleep(REPORT_INTERVAL).await;
+        let _ = timeout(REPORT_INTERVAL, ended.cancelled()).await;
     }
 }

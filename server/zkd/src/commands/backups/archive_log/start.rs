@@ -1,5 +1,5 @@
 //! Finds the member and the chain with which the archiver continues. A gap is accepted only if no member that answers can
-//! continue the archive.
+//! continue the archive, and no other archiver does.
 
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -46,11 +46,12 @@ pub(super) fn sources<'a>(
 
 pub(super) fn find(
     store: &LogStore,
+    stock: &Stock,
     keys: KeysId,
     mut source: Source,
     others: impl Iterator<Item = Source>,
+    waits: impl FnOnce(Resumption) -> bool,
 ) -> Outcome<Start> {
-    let stock = store.recent(source.ensemble, keys)?;
     let decide = |source: &mut Source| {
         stock.resume(keys, now_ms(), |chain| store.is_locked(chain), |position| source.gap_after(position))
     };
@@ -63,11 +64,15 @@ pub(super) fn find(
             others.find_map(|mut other| Some((decide(&mut other).ok().filter(|it| !is_gap(it))?, other)));
         (resumption, source) = better.unwrap_or((resumption, source));
     }
+    if waits(resumption) {
+        let message = "the end of the archived log was purged from the members, or deleted: a new chain begins soon, unless another archiver continues it";
+        return Err(Failure::new(Reason::MemberRefused, message));
+    }
     match resumption {
         Resumption::Continue { chain, end, needs_backup, note } => {
             note.map(|note| store.write_note(stock.ensemble, chain, note)).transpose()?;
             let own = stock.chains.iter().find(|own| own.id == chain);
-            let mut report = describe(&stock, chain, own.and_then(|own| own.note));
+            let mut report = describe(stock, chain, own.and_then(|own| own.note));
             let stored = own.into_iter().flat_map(|own| [own.last_sealed(), own.tip()]).flatten();
             stored.for_each(|name| note_stored(&mut report, name));
             Ok(Start { source, pending: Pending::new(stock.ensemble, chain, end), needs_backup, report })
@@ -79,7 +84,7 @@ pub(super) fn find(
             store.write_note(stock.ensemble, id, note)?;
             let mut pending = Pending::new(stock.ensemble, id, Position::before(page.first));
             pending.add(&page);
-            let mut report = describe(&stock, id, Some(note));
+            let mut report = describe(stock, id, Some(note));
             match cause {
                 Cause::First => {}
                 Cause::OtherKeys => {

@@ -24,7 +24,10 @@ pub(super) fn examine(
     key_file: Option<&Path>,
 ) -> Rebuild {
     let store = StoreArgs { backup_key_file: key_file.map(Path::to_owned), ..destination.store.clone() };
-    let chosen = store.load().and_then(|access| Ok((zke_backups::latest(listing, of, now_ms())?, access)));
+    let chosen = store.load().and_then(|access| {
+        let ends = destination.volume.list_ends(&destination.location, &access, listing)?;
+        Ok((zke_backups::latest(listing, &ends, of, now_ms())?, access))
+    });
     let both = |prospect: Prospect| Rebuild { backup: prospect.clone(), log: prospect };
     let (chosen, access) = match chosen {
         Ok((Some(chosen), access)) => (chosen, access),
