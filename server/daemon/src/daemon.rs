@@ -113,6 +113,7 @@ impl Daemon {
             self.clients.run(),
             self.access.follow_files(),
             self.watch_apply_level(),
+            self.note_archiver(),
             self.watch_disk()
         );
     }

@@ -24,14 +24,17 @@ pub(super) fn examine(
     key_file: Option<&Path>,
 ) -> Rebuild {
     let store = StoreArgs { backup_key_file: key_file.map(Path::to_owned), ..destination.store.clone() };
-    let chosen = store.load().and_then(|access| Ok((zke_backups::latest(listing, of, now_ms())?, access)));
+    let chosen = store.load().and_then(|access| {
+        let ends = destination.volume.list_ends(&destination.location, &access, listing)?;
+        Ok((zke_backups::latest(listing, &ends, of, now_ms())?, access))
+    });
     let both = |prospect: Prospect| Rebuild { backup: prospect.clone(), log: prospect };
     let (chosen, access) = match chosen {
         Ok((Some(chosen), access)) => (chosen, access),
         Ok((None, _)) => return both(Prospect::NoBackup),
         Err(error) => return both(fails(error.into())),
     };
-    let backup = open(destination, chosen, &access).map_or_else(fails, |()| restores(chosen));
+    let backup = open(destination, chosen, &access).map_or_else(fails, |()| restores(chosen, None));
     if !matches!(destination.location, Location::Url(_)) || access.keys.is_none() {
         return both(backup);
     }
@@ -55,7 +58,14 @@ fn replay(location: &Location, of: &str, access: &Access) -> Outcome<Prospect> {
     let mut past = Past::open(location, Some(of), access, &|_| {})?;
     let plan = past.plan(Moment::Latest, Duration::ZERO)?;
     past.probe(&plan)?;
-    let Some(period) = plan.period else { return Ok(restores(&plan.base)) };
+    let Some(period) = plan.period else {
+        // The log reaches a new backup only with its next chunk, but the backup has recorded which chain leads to it.
+        let seen = plan.base.lineage.as_ref().and_then(|lineage| lineage.seen.as_ref());
+        return Ok(restores(
+            &plan.base,
+            seen.and_then(|seen| seen.continued.first()).map(ToString::to_string),
+        ));
+    };
     Ok(Prospect::Restores {
         path: plan.base.path,
         chain: Some(period.chain.to_string()),
@@ -64,9 +74,9 @@ fn replay(location: &Location, of: &str, access: &Access) -> Outcome<Prospect> {
     })
 }
 
-fn restores(backup: &Listed) -> Prospect {
+fn restores(backup: &Listed, chain: Option<String>) -> Prospect {
     let zxid = backup.artifact.as_ref().map(|artifact| artifact.zxid.clone()).unwrap_or_default();
-    Prospect::Restores { path: backup.path.clone(), chain: None, time_ms: backup.created_ms, zxid }
+    Prospect::Restores { path: backup.path.clone(), chain, time_ms: backup.created_ms, zxid }
 }
 
 fn fails(failure: Box<Failure>) -> Prospect {
