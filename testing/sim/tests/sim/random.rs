@@ -21,7 +21,7 @@ pub fn seeds(count: u64) -> Range<u64> {
 
 #[test]
 fn no_seed_shows_clients_incorrect_behavior() {
-    run_all(Scenario::Clients, 6);
+    run_all(Scenario::Clients, 8);
 }
 
 #[test]
