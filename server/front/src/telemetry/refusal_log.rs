@@ -57,7 +57,9 @@ pub enum Reason {
     Frame(#[from] FrameError),
     #[error("clients are not served: {0}")]
     NotServing(NotServing),
-    #[error("the client has seen a later state ({seen}) than this member has")]
+    #[error(
+        "the client has seen a later state ({seen}) than this member has. If this continues after a restore or a recovery, restart the client"
+    )]
     Behind { seen: Zxid },
     #[error(
         "the TLS handshake failed: {0}. Check that the client uses TLS, trusts this server and has a valid certificate"
