@@ -376,7 +376,7 @@ pub struct LogArchive {
     /// The age of this report. The member sets it.
     #[prost(uint64, tag = "14")]
     pub silent_ms: u64,
-    /// Whether the archiver heeds awaited_index. Those of 0.3.0 do not.
+    /// Whether the archiver heeds awaited_index. Those of 0.3.0 do not, nor one that has ended or whose store keeps failing.
     #[prost(bool, tag = "15")]
     pub heeds_stops: bool,
 }

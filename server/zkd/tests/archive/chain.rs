@@ -76,6 +76,7 @@ fn members_that_stop_together_wait_until_their_last_writes_are_archived() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the renames imitate an outage, and need not be durable")]
 fn while_the_store_fails_a_member_stops_at_once_and_keeps_its_log_after_the_restart() {
     let _turn = turn();
     let mut scene = Scene::new(1, "snapCount=100\n");
