@@ -241,7 +241,7 @@ impl<R: AsyncRuntime> Core<R> {
     }
 
     fn role(&self) -> Role {
-        let me = self.member.id().0;
+        let (me, disputed_term) = (self.member.id().0, self.followers.lock().disputed_term);
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let (present, committed) = (&metrics.membership_config, &metrics.committed_membership_config);
@@ -253,8 +253,13 @@ impl<R: AsyncRuntime> Core<R> {
         let voters: BTreeSet<u64> = present.voter_ids().chain(committed.voter_ids()).collect();
         let leader = metrics.current_leader;
         let turn = voters.iter().filter(|voter| Some(**voter) != leader).position(|voter| *voter == me);
+        // A member on an old disk can have the longest log, and win elections without ever getting a quorum. So after
+        // a dispute, it lets every other voter try first.
+        let round = voters.len() as u64;
+        let gives_way = disputed_term.is_some_and(|term| metrics.vote.leader_id.term < term + round);
+        let first_turn = if gives_way { round } else { 0 };
         match turn {
-            Some(turn) => Role::Follower { leader_known: leader.is_some(), turn: turn as u64 },
+            Some(turn) => Role::Follower { leader_known: leader.is_some(), turn: first_turn + turn as u64 },
             None => Role::Other,
         }
     }

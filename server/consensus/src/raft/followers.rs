@@ -23,6 +23,8 @@ pub(crate) struct Followers<I> {
     near_round_trip: Duration,
     /// How often a member has lacked an entry that it had acknowledged.
     reversions: u64,
+    /// The last term in which this leader had no quorum, and lacked the history of a member.
+    pub(crate) disputed_term: Option<u64>,
 }
 
 struct Follower<I> {
@@ -46,7 +48,7 @@ struct Follower<I> {
 
 impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Followers<I> {
     pub(crate) fn new(near_round_trip: Duration) -> Followers<I> {
-        Followers { members: BTreeMap::new(), near_round_trip, reversions: 0 }
+        Followers { members: BTreeMap::new(), near_round_trip, reversions: 0, disputed_term: None }
     }
 
     /// Forgets the entries that a member has acknowledged, because another leader may have replaced them.

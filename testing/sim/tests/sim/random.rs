@@ -50,6 +50,12 @@ fn no_seed_breaks_the_rules_for_old_disks() {
 }
 
 #[test]
+fn a_minority_with_longer_logs_does_not_win_every_election() {
+    let findings = Scenario::OldDisks.run(542).findings;
+    assert!(findings.is_empty(), "{findings:?}");
+}
+
+#[test]
 fn no_seed_disturbs_a_client_during_short_stalls() {
     run_all(Scenario::Stalls, 8);
 }

@@ -62,6 +62,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
             // The member refuses the first request, and this leader steps down.
             return Ok(());
         } else {
+            self.followers.lock().disputed_term = Some(term);
             self.history.on_dispute();
             Verdict::Dispute
         };
