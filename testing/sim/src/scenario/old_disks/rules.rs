@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use zke_consensus::{NotServing, Serving};
 use zke_storage::SimDisk;
 use zke_tree::{Applied, SnapshotReader, State, WriteOp};
+use zke_wire::Zxid;
 
 use crate::world::{End, NOTE_INTERVAL, World};
 
@@ -51,8 +52,9 @@ pub(super) struct Rules {
     record: Arc<Mutex<Record>>,
     /// A majority that has served one history since the last rollback or power loss. Empty if there is none.
     majority: Vec<usize>,
-    /// The members that were isolated since the last rollback. A rollback can remove the cause of an earlier conflict.
-    isolated: BTreeSet<usize>,
+    /// The members that were isolated since the last rollback, each with its last committed zxid. A rollback can remove the
+    /// cause of an earlier conflict.
+    isolated: BTreeMap<usize, Zxid>,
 }
 
 #[derive(Default)]
@@ -99,7 +101,7 @@ impl Rules {
         let record = Arc::new(Mutex::new(Record::default()));
         let (watched, recording) = (world.clone(), record.clone());
         world.on_applied(move |member, applied| recording.lock().on_applied(&watched, member, applied));
-        Rules { world: world.clone(), record, majority: Vec::new(), isolated: BTreeSet::new() }
+        Rules { world: world.clone(), record, majority: Vec::new(), isolated: BTreeMap::new() }
     }
 
     pub(super) fn copy(&self, member: usize, loses_unsynced: bool) -> Copy {
@@ -121,7 +123,7 @@ impl Rules {
     }
 
     pub(super) fn on_isolated(&mut self, member: usize) {
-        self.isolated.insert(member);
+        self.isolated.insert(member, self.world.member(member).status().last_zxid);
     }
 
     pub(super) fn before_end(&mut self, member: usize, how: End) {
@@ -194,16 +196,24 @@ impl Rules {
         self.judge_conflicts(serving, &trees);
     }
 
-    /// Checks that an isolated member has a write that the others lack, and that a member in a dispute has met another history.
+    /// Checks that an isolated member has committed an entry that the others lack, and that a member in a dispute has met
+    /// another history.
     fn judge_conflicts(&self, serving: &[usize], trees: &[State]) {
         let record = self.record.lock();
         let has = |member: usize, path: &str| trees[member].exists(path, &[]).is_ok();
         let has_more = |one, other| record.committed.iter().any(|path| has(one, path) && !has(other, path));
+        // The entry can be the first one of a term, which has no write. It then stands in the place of a write of the others.
+        let has_skipped = |one: usize, other: usize| {
+            let is_passed = |path: &str| {
+                trees[other].exists(path, &[]).is_ok_and(|stat| stat.czxid <= self.isolated[&one])
+            };
+            record.committed.iter().any(|path| is_passed(path) && !has(one, path))
+        };
         for member in 0..trees.len() {
             let mut others = (0..trees.len()).filter(|other| serving.is_empty() || serving.contains(other));
             let is_true = match self.world.member(member).serving().get() {
-                Serving::No(NotServing::HistoryConflict) if self.isolated.contains(&member) => {
-                    others.any(|other| has_more(member, other))
+                Serving::No(NotServing::HistoryConflict) if self.isolated.contains_key(&member) => {
+                    others.any(|other| has_more(member, other) || has_skipped(member, other))
                 }
                 Serving::No(NotServing::HistoryDisputed) => others.any(|other| {
                     has_more(member, other) || has_more(other, member) || self.is_isolated(other)
