@@ -15,6 +15,7 @@ use self::flush_watch::{FlushObservation, FlushWatch, IsFull, Stalls};
 use self::stall::{CommitWatch, StallObservation, StallWatch, Stalled, count_ms};
 use super::Leadership;
 use super::succession::{self, Decision, Reason, Report, View};
+use crate::admin_error::AdminError;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::detach;
 use crate::timeouts::UNDER_WAY_MS_MAX;
@@ -46,8 +47,13 @@ pub(crate) async fn run<R: AsyncRuntime>(leadership: &Arc<Leadership<R>>, stalls
 }
 
 async fn hand_over<R: AsyncRuntime>(leadership: Arc<Leadership<R>>, reason: Reason) {
-    if let Err(error) = leadership.transfer(reason).await {
-        tracing::info!(%error, "cannot transfer leadership now");
+    match leadership.transfer(reason).await {
+        Ok(()) => {}
+        // A member whose disk hangs cannot save the vote for its successor.
+        Err(AdminError::Timeout) => {
+            tracing::info!("leadership was offered, but this member has not seen the result yet")
+        }
+        Err(error) => tracing::info!(%error, "cannot transfer leadership now"),
     }
 }
 

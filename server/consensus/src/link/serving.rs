@@ -61,7 +61,7 @@ pub enum NotServing {
          ZkEnsemble"
     )]
     Fenced,
-    #[error("this disk was retired from its ensemble: it has to be replaced under a new id")]
+    #[error("this server was removed from its ensemble, and its disk was retired: stop it, or add it again")]
     Retired,
     #[error("the state of this member differs from the majority's: its disk has to be replaced")]
     Diverged,

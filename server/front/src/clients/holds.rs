@@ -62,6 +62,13 @@ impl<R: AsyncRuntime> Clients<R> {
         let mut held: Vec<Hold<R>> = self.hub.connections().into_iter().filter_map(hold).collect();
         held.sort_by_key(|hold| std::cmp::Reverse(hold.until));
         self.stats.holds.add(held.len() as u64);
+        if let Some(first) = held.last() {
+            tracing::info!(
+                connections = held.len(),
+                first_closed_in = ?first.until.saturating_duration_since(now),
+                "holding the connections of clients without answers until this member serves again"
+            );
+        }
         held
     }
 
