@@ -243,7 +243,7 @@ impl Story {
             let sequence = self.propose(*member);
             self.world.wait_own(*member, sequence).await;
         }
-        self.rules.judge(&serving).await;
+        self.rules.judge(&serving, self.writes).await;
     }
 
     /// Gives the members that do not serve their first disk, which is part of every history.

@@ -164,8 +164,9 @@ impl Rules {
         self.world.member(member).status().history_conflict
     }
 
-    /// Judges the members after all faults are repaired. Those that are not `serving` report a conflict.
-    pub(super) async fn judge(&self, serving: &[usize]) {
+    /// Judges the members after all faults are repaired. Those that are not `serving` report a conflict. `writes` is the
+    /// number of proposed writes.
+    pub(super) async fn judge(&self, serving: &[usize], writes: u64) {
         assert!(
             self.majority.iter().all(|member| serving.contains(member)),
             "MODEL: {:?} were a majority with one history, but only {serving:?} serve",
@@ -193,12 +194,12 @@ impl Rules {
             );
             trees.push(tree);
         }
-        self.judge_conflicts(serving, &trees);
+        self.judge_conflicts(serving, &trees, writes);
     }
 
-    /// Checks that an isolated member has committed an entry that the others lack, and that a member in a dispute has met
+    /// Checks that an isolated member has a history that contradicts that of the others, and that a member in a dispute has met
     /// another history.
-    fn judge_conflicts(&self, serving: &[usize], trees: &[State]) {
+    fn judge_conflicts(&self, serving: &[usize], trees: &[State], writes: u64) {
         let record = self.record.lock();
         let has = |member: usize, path: &str| trees[member].exists(path, &[]).is_ok();
         let has_more = |one, other| record.committed.iter().any(|path| has(one, path) && !has(other, path));
@@ -209,12 +210,25 @@ impl Rules {
             };
             record.committed.iter().any(|path| is_passed(path) && !has(one, path))
         };
+        // Two leaders of one term have given a zxid to different writes. A member cannot know that its own was not acknowledged.
+        let has_rival = |one: usize, other: usize| {
+            let zxid =
+                |member: usize, path: &str| trees[member].exists(path, &[]).ok().map(|stat| stat.czxid);
+            let theirs: BTreeSet<_> = record
+                .committed
+                .iter()
+                .filter(|path| !has(one, path))
+                .filter_map(|path| zxid(other, path))
+                .collect();
+            (1..=writes).filter_map(|write| zxid(one, &path(write))).any(|own| theirs.contains(&own))
+        };
         for member in 0..trees.len() {
             let mut others = (0..trees.len()).filter(|other| serving.is_empty() || serving.contains(other));
             let is_true = match self.world.member(member).serving().get() {
-                Serving::No(NotServing::HistoryConflict) if self.isolated.contains_key(&member) => {
-                    others.any(|other| has_more(member, other) || has_skipped(member, other))
-                }
+                Serving::No(NotServing::HistoryConflict) if self.isolated.contains_key(&member) => others
+                    .any(|other| {
+                        has_more(member, other) || has_skipped(member, other) || has_rival(member, other)
+                    }),
                 Serving::No(NotServing::HistoryDisputed) => others.any(|other| {
                     has_more(member, other) || has_more(other, member) || self.is_isolated(other)
                 }),
