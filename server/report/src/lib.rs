@@ -53,6 +53,8 @@ pub struct Report {
     pub subtree: Option<Subtree>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub survey: Option<Box<Survey>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member_data: Option<MemberData>,
     /// A doubt about the settings that did not stop the command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -72,6 +74,18 @@ pub struct ZooKeeper {
     pub epoch: i64,
     pub zxid: String,
     pub accepted_epoch: i64,
+}
+
+/// The data on the volume of a member.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct MemberData {
+    pub ensemble_id: String,
+    /// Whether the next start recovers from this data.
+    pub is_prepared: bool,
+    /// The term and the index of the last log entry.
+    pub term: u64,
+    pub index: u64,
 }
 
 /// The result of the search for the latest backup. The artifact of the report is that backup.

@@ -21,6 +21,23 @@ impl Identity {
         self.begin(disk, ensemble, DiskState::Converting)
     }
 
+    /// Returns the identity for a recovery with other data, even if the present one is damaged. The caller stages that data
+    /// for [`Identity::next_member`], and then saves the identity. A repetition keeps the ids, so they match after a crash.
+    pub fn replacement(disk: &impl Disk, ensemble: EnsembleId) -> Identity {
+        match Identity::load(disk).ok().flatten() {
+            Some(begun) if begun.state == DiskState::Recovering => begun,
+            old => {
+                let member = old.map_or(MemberId(0), |old| old.member);
+                Identity { ensemble: Some(ensemble), member, incarnation: 0, state: DiskState::Recovering }
+            }
+        }
+    }
+
+    /// The member id after a recovery. It is derived from the ensemble id, so it is random but the same after a crash.
+    pub fn next_member(&self) -> MemberId {
+        MemberId(self.ensemble.map_or(0, |id| u128::from_be_bytes(id.0) as u64).max(1))
+    }
+
     fn begin(&self, disk: &impl Disk, ensemble: EnsembleId, state: DiskState) -> Result<(), StorageError> {
         SnapshotStore::open_read_only(disk.clone()).discard_staged()?;
         disk.sync_dir().map_err(|e| StorageError::io("sync", "the data directory", e))?;
@@ -37,9 +54,7 @@ impl Identity {
         stage: impl FnOnce(MemberId) -> Result<(), E>,
     ) -> Result<(), E> {
         assert!(matches!(self.state, DiskState::Recovering | DiskState::Converting), "no recovery has begun");
-        // The member id is derived from the ensemble id, so it is random but the same after a crash. The staged
-        // snapshot contains it.
-        let member = MemberId(self.ensemble.map_or(0, |id| u128::from_be_bytes(id.0) as u64).max(1));
+        let member = self.next_member();
         if SnapshotStore::open_read_only(disk.clone()).staged()?.is_none() {
             stage(member)?;
         }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use self::backups::{archive_log, backup, latest, list, prune, replay, restore, survey, verify};
+use self::backups::{archive_log, backup, in_place, latest, list, prune, replay, restore, survey, verify};
 use self::disk::{inspect, recover};
 use self::probes::{check, reach, status};
 use self::zookeeper::{export, import, tail};
@@ -49,6 +49,9 @@ pub enum Command {
     Export(export::Export),
     /// Begin a new ensemble with the data of one stopped server, after the majority was lost permanently
     Recover(recover::Recover),
+    /// Do one step of zke restore or zke recover on a volume of the Helm chart
+    #[command(hide = true)]
+    InPlace(in_place::InPlace),
     /// Print one line of JSON for each backup in a folder or a bucket, the oldest first
     List(list::List),
     /// Count the backups at a destination that a ZkBackupSchedule does not manage
@@ -91,6 +94,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Import(import) => (import.report.clone(), import.run()),
         Command::Export(export) => (export.report.clone(), export.run()),
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
+        Command::InPlace(step) => (step.report.clone(), step.run()),
         Command::List(list) => (list.report.clone(), list.run()),
         Command::Survey(survey) => (survey.report.clone(), survey.run()),
         Command::Prune(prune) => (prune.report.clone(), prune.run()),

@@ -40,16 +40,7 @@ pub fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> Result<
         Some(last) => read_snapshot(&snapshots, last)?,
         None => State::new(),
     };
-    let log = LogInspection::of(log_disk, identity.member)?;
-    let log = log.ok_or_else(|| StorageError::Missing { file: "log-*".to_owned() })?;
-    if let Some(purged) = log.recovered.purged.filter(|purged| begun.is_none_or(|begun| begun < *purged)) {
-        return Err(InspectError::Gap { purged: purged.index });
-    }
-    if let Some(begun) = begun
-        && log.reader.conflict_with(begun)?.is_some()
-    {
-        return Ok(state);
-    }
+    let Some(log) = log_after(begun, log_disk, identity)? else { return Ok(state) };
     let mut next = begun.map_or(0, |begun| begun.index + 1);
     let end = log.recovered.last.map_or(0, |last| last.index + 1);
     while next < end {
@@ -69,6 +60,33 @@ pub fn replayed<D: Disk>(disk: &D, log_disk: &D, identity: &Identity) -> Result<
         next = last + 1;
     }
     Ok(state)
+}
+
+/// Returns the last entry that [`replayed`] would apply. It verifies the checksums, and needs no memory for the tree.
+pub fn checked_end<D: Disk>(
+    disk: &D,
+    log_disk: &D,
+    identity: &Identity,
+) -> Result<Option<LogId>, InspectError> {
+    let snapshots = SnapshotStore::open_read_only(disk.clone());
+    let begun = snapshots.list()?.first().copied();
+    begun.map(|last| snapshots.verify(last)).transpose()?;
+    Ok(log_after(begun, log_disk, identity)?.and_then(|log| log.recovered.last).max(begun))
+}
+
+/// Reads the log that continues the snapshot of the entry `begun`. Returns `None` if the two conflict.
+fn log_after<D: Disk>(
+    begun: Option<LogId>,
+    log_disk: &D,
+    identity: &Identity,
+) -> Result<Option<LogInspection<D>>, InspectError> {
+    let log = LogInspection::of(log_disk, identity.member)?;
+    let log = log.ok_or_else(|| StorageError::Missing { file: "log-*".to_owned() })?;
+    if let Some(purged) = log.recovered.purged.filter(|purged| begun.is_none_or(|begun| begun < *purged)) {
+        return Err(InspectError::Gap { purged: purged.index });
+    }
+    let conflict = begun.map(|begun| log.reader.conflict_with(begun)).transpose()?.flatten();
+    Ok(conflict.is_none().then_some(log))
 }
 
 pub fn read_snapshot(store: &SnapshotStore<impl Disk>, last: LogId) -> Result<State, InspectError> {

@@ -4,6 +4,7 @@ pub(super) mod archive_file;
 pub(super) mod archive_log;
 pub(super) mod backup;
 pub(super) mod earlier_epochs;
+pub(super) mod in_place;
 pub(super) mod latest;
 pub(super) mod lineage;
 pub(super) mod list;

@@ -26,8 +26,8 @@ pub struct Verify {
     /// Also load the tree as a restore does, and check its digest. This needs as much memory as a server
     #[arg(long, env = "ZKD_VERIFY_LOAD")]
     load: bool,
-    /// With --load: fail if a server with this memory limit could not run with the tree
-    #[arg(long, value_name = "BYTES", env = "ZKD_VERIFY_MEMORY_LIMIT", requires = "load")]
+    /// Fail if a server with this memory limit could not run with the tree. Without --load, its memory is estimated
+    #[arg(long, value_name = "BYTES", env = "ZKD_VERIFY_MEMORY_LIMIT", requires = "file")]
     memory_limit: Option<u64>,
     /// Also replay the archived log from the previous backup to its end, and check its digests. This needs as much
     /// memory as a server
