@@ -64,6 +64,22 @@ impl UsersFile {
     }
 }
 
+/// Reads a list as Bitnami's chart stores it: one password for each of the `names`. The error continues a sentence about
+/// the list.
+pub fn passwords_in_list(names: &[String], list: &str) -> Result<BTreeMap<String, String>, String> {
+    let separators: &[char] =
+        if names.len() == 1 { &['\r', '\n'] } else { &['\r', '\n', '\t', ' ', ',', ';'] };
+    let listed: Vec<_> = list.split(separators).filter(|part| !part.is_empty()).map(str::to_owned).collect();
+    if listed.len() != names.len() {
+        return Err(format!(
+            "needs one password for each user, {} in total, but has {}",
+            names.len(),
+            listed.len()
+        ));
+    }
+    Ok(names.iter().cloned().zip(listed).collect())
+}
+
 impl SuperUser {
     pub fn name(&self) -> &str {
         let (Self::Password { name, .. } | Self::Digest { name, .. }) = self;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::ConfigError;
 use crate::settings::Settings;
-use crate::zoo_cfg::{Directories, is_standalone};
+use crate::zoo_cfg::{Directories, is_standalone, take_socket_file};
 
 /// The places of a server's data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,6 +12,7 @@ pub struct Layout {
     pub data_dir: PathBuf,
     /// `None` if the log is in `data_dir`.
     pub log_dir: Option<PathBuf>,
+    pub admin_socket: PathBuf,
     /// Whether the server belongs to an ensemble with `server.N` lines.
     pub has_servers: bool,
 }
@@ -33,6 +34,7 @@ impl Layout {
         let servers = settings.take_prefixed("server.");
         let has_servers = settings.take("dynamicConfigFile").is_some()
             || !is_standalone(&settings, &servers).unwrap_or(false);
-        Ok(Self { log_dir: (log != data).then_some(log), data_dir: data, has_servers })
+        let admin_socket = data.join(take_socket_file(&mut settings)?);
+        Ok(Self { admin_socket, log_dir: (log != data).then_some(log), data_dir: data, has_servers })
     }
 }

@@ -45,6 +45,8 @@ use zke_wire::{Listen, Server, ServerId};
 
 /// The size of a log segment. ZooKeeper preallocates the same size.
 pub const LOG_SEGMENT_BYTES: u64 = 64 << 20;
+/// The default of `zke.adminSocket`.
+pub const ADMIN_SOCKET: &str = "admin.sock";
 /// The default of `syncLimit`.
 pub const SYNC_LIMIT_TICKS: i32 = 5;
 
@@ -93,6 +95,10 @@ pub struct Config {
     /// `zke.helmChart`: whether the chart runs this server without the operator. Its `dataDir` is then a folder at the
     /// root of a volume, and the number of servers is fixed.
     pub is_in_chart: bool,
+    /// `zke.maxStopDelayMs`: the longest time for which a server of the chart delays its stop.
+    pub stop_delay_max: Duration,
+    /// `zke.adminSocket`: see [`Config::admin_socket`].
+    pub socket_file: PathBuf,
     /// `zke.maxApplyLevel`: the highest level to which this server raises the apply level while it leads.
     pub apply_level_max: Option<u32>,
     /// `audit.enable`: whether the audit log is written.
@@ -116,6 +122,13 @@ pub struct Config {
     pub ensemble: Ensemble,
     /// `zke.follow`: the ZooKeeper that a new ensemble follows until its take-over.
     pub follow: Option<Followed>,
+}
+
+impl Config {
+    /// The socket of the admin API without an operator. Write permission on the file grants access.
+    pub fn admin_socket(&self) -> PathBuf {
+        self.data_dir.join(&self.socket_file)
+    }
 }
 
 /// The access that the console allows: `zke.console`.

@@ -33,6 +33,8 @@ pub struct Security {
     pub requires_tls: bool,
     /// `zke.usersFile`, see `zke_admin::users`. It is read again when it changes.
     pub users_file: Option<PathBuf>,
+    /// `zke.userNames`. If there are any, `users_file` is a list of their passwords.
+    pub user_names: Vec<String>,
     pub skips_acl: bool,
     /// Whether `auth` with scheme `digest` is accepted.
     pub digest: Switch,
@@ -186,6 +188,7 @@ impl Security {
             kerberos,
             sasl_options: has_users.then_some(take_sasl_options(settings)?),
             users_file,
+            user_names: settings.take("zke.userNames").map(|names| list(&names.value)).unwrap_or_default(),
         })
     }
 }

@@ -83,6 +83,10 @@ impl Directories {
     }
 }
 
+pub(crate) fn take_socket_file(settings: &mut Settings) -> Result<PathBuf, ConfigError> {
+    Ok(settings.take_as("zke.adminSocket", Setting::path)?.unwrap_or_else(|| super::ADMIN_SOCKET.into()))
+}
+
 /// Reads the ensemble from the `server.N` lines, and the address for clients from the line of this server.
 fn described_ensemble(
     settings: &mut Settings,
@@ -144,6 +148,9 @@ fn described_ensemble(
     let myid = read_myid()?;
     // ZooKeeper reads only the first line.
     let myid = properties::lines(myid.trim()).next().unwrap_or_default().trim();
+    if settings.get("zke.helmChart").map_or(Ok(false), Setting::bool)? {
+        servers.extend(ServerId::parse(myid).and_then(|id| unlisted_pod(&servers, id)));
+    }
     let own = ServerId::parse(myid).and_then(|id| servers.iter().find(|server| server.id == id));
     let own = own.ok_or_else(|| {
         last.refused(format!(
@@ -153,6 +160,15 @@ fn described_ensemble(
     let (my_id, clients) = (own.id, own.clients.clone());
     servers.sort_by_key(|server| server.id);
     Ok((Ensemble::ZooCfg { my_id, servers, listening, tls: tls.map(Box::new) }, clients))
+}
+
+/// Returns the line of a pod that the chart does not list, because it has no vote. Its host is named like that of pod 0.
+fn unlisted_pod(servers: &[Server], id: ServerId) -> Option<Server> {
+    let first = servers.first().filter(|_| servers.iter().all(|server| server.id != id))?;
+    let (set, domain) = first.peer.host.as_str().split_once("-0.")?;
+    let mut own = Server { id, role: Role::Observer, ..first.clone() };
+    own.peer.host = Host::parse(&format!("{set}-{id}.{domain}"))?;
+    Some(own)
 }
 
 /// Returns whether this server runs without an ensemble. As in ZooKeeper, with `standaloneEnabled=false` a single
@@ -241,8 +257,8 @@ fn finish(
         log_segment_bytes: super::LOG_SEGMENT_BYTES,
         dirs_of_other_images: Vec::new(),
         clients,
-        init_limit_ticks: settings.take_as("initLimit", read_ticks)?.unwrap_or(10),
-        sync_limit_ticks: settings.take_as("syncLimit", read_ticks)?.unwrap_or(super::SYNC_LIMIT_TICKS),
+        init_limit_ticks: settings.take_as("initLimit", read_from_zero)?.unwrap_or(10),
+        sync_limit_ticks: settings.take_as("syncLimit", read_from_zero)?.unwrap_or(super::SYNC_LIMIT_TICKS),
         slow_flush: take_slow_flush(settings),
         container_check_interval_ms: settings
             .take_as("znode.container.checkIntervalMs", Setting::positive)?
@@ -258,6 +274,11 @@ fn finish(
             && settings.take_as("zke.replaceEmptiedServers", Setting::bool)?.unwrap_or(true),
         is_in_chart: !matches!(ensemble, Ensemble::Managed(_))
             && settings.take_as("zke.helmChart", Setting::bool)?.unwrap_or(false),
+        // Kubernetes kills a pod after 30 seconds by default.
+        stop_delay_max: Duration::from_millis(
+            settings.take_as("zke.maxStopDelayMs", read_from_zero)?.unwrap_or(20_000).unsigned_abs().into(),
+        ),
+        socket_file: take_socket_file(settings)?,
         apply_level_max: match ensemble {
             Ensemble::Managed(_) => None,
             _ => settings.take_as("zke.maxApplyLevel", Setting::positive)?.map(i32::unsigned_abs),
@@ -348,7 +369,7 @@ fn take_session_timeout(settings: &mut Settings, tick_ms: i32) -> Result<Session
 }
 
 /// Reads a number of ticks. It may be 0, because a standalone server does not need it.
-fn read_ticks(setting: &Setting) -> Result<i32, ConfigError> {
+fn read_from_zero(setting: &Setting) -> Result<i32, ConfigError> {
     if setting.value == "0" { Ok(0) } else { setting.positive() }
 }
 

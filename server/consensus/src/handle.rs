@@ -11,6 +11,7 @@
 mod acceptor;
 pub(crate) mod administration;
 pub(crate) mod capture;
+mod chart;
 mod first_start;
 mod follow;
 mod histories;
@@ -109,6 +110,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             space: space.clone(),
             log_room: log_room.clone(),
             note: Default::default(),
+            is_leaving: Default::default(),
         });
         let parts = Arc::new(Parts {
             serving,

@@ -54,7 +54,6 @@ pub use handle::status::{MemberStatus, Role};
 pub use handle::survey::{MemberReport, Replication};
 pub use leadership::monitors::stall::Stalled;
 pub use link::serving::{NotServing, Serving};
-pub use membership::fixed_servers::changed_size;
 pub use membership::founding::{InitialServer, Occupant};
 pub use openraft::AsyncRuntime;
 pub use openraft_rt_tokio::TokioRuntime;

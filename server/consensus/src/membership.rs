@@ -5,8 +5,8 @@
 //!
 //! The folder has the founding of an ensemble, and its configuration.
 
+pub(crate) mod chart_lists;
 pub(crate) mod configuration;
-pub(crate) mod fixed_servers;
 pub(crate) mod founding;
 pub(crate) mod probe;
 pub(crate) mod promises;

@@ -53,8 +53,8 @@ pub struct Options {
     /// Whether this member, while it leads, replaces a member whose server now runs on a blank disk. Applies only to
     /// [`Configured::ByClients`].
     pub replace_blank_disks: bool,
-    /// Whether the Helm chart writes the list of servers, which must then never change.
-    pub has_fixed_servers: bool,
+    /// Whether the Helm chart writes the list of servers, which the membership then follows.
+    pub is_in_chart: bool,
     /// The newest apply level that this member supports. The ensemble uses the newest one that all members support.
     pub newest_apply_level: u32,
     /// The highest level to which this member raises the apply level by itself, while it leads.
@@ -92,7 +92,7 @@ impl Default for Options {
             settings: Settings::default(),
             configured: Configured::Nowhere,
             replace_blank_disks: true,
-            has_fixed_servers: false,
+            is_in_chart: false,
             newest_apply_level: zke_tree::newest_apply_level(),
             apply_level_max: None,
         }

@@ -129,6 +129,7 @@ mod tests {
     fn a_member_is_silent_only_if_it_answers_neither_the_leader_nor_the_console() {
         let answer = MemberReport {
             is_ready: true,
+            is_leaving: false,
             note: String::new(),
             term: Term(1),
             last_zxid: Zxid(1),

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use tokio::time::sleep;
-use zke_admin::users::{SuperUser, UsersFile};
+use zke_admin::users::{SuperUser, UsersFile, passwords_in_list};
 use zke_front::auth::config::{Accounts, AuthConfig, SharedCredentials, Users};
 use zke_front::auth::kerberos::Acceptor;
 use zke_front::auth::secret::Secret;
@@ -61,6 +61,8 @@ pub enum AccessError {
         path.display()
     )]
     UnknownField { path: PathBuf, field: String },
+    #[error("cannot read the passwords of zke.userNames: {} {problem}", path.display())]
+    PasswordList { path: PathBuf, problem: String },
     #[error("{}: {NOT_A_DIGEST}", path.display())]
     NotADigest { path: PathBuf },
     #[error("cannot use Kerberos with the keytab {}: {problem}", shown(keytab))]
@@ -135,7 +137,13 @@ impl Sources {
     fn load(security: &Security) -> Result<Self, AccessError> {
         let algorithm = security.digest_algorithm;
         let users = security.users_file.as_deref().map(|path| {
+            let names = security.user_names.clone();
             Source::load("users", path, read_utf8, move |path, text, previous| {
+                if !names.is_empty() {
+                    let listed = passwords_in_list(&names, text)
+                        .map_err(|problem| AccessError::PasswordList { path: path.to_owned(), problem })?;
+                    return Ok(UsersFile { listed, ..UsersFile::default() });
+                }
                 let is_valid = |file: &UsersFile| match &file.super_user {
                     Some(SuperUser::Digest { digest, .. }) => algorithm.is_output(digest),
                     _ => true,

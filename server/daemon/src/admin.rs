@@ -39,7 +39,6 @@ use zke_tree::{EnsembleId, LogIndex, MemberId, Term};
 pub use archives::CHUNK_BYTES;
 pub(crate) use front::Front;
 pub(crate) use reset::Reset;
-pub use socket::ADMIN_SOCKET;
 
 use crate::config::Listen;
 use crate::follow::report::{self, Paths};
@@ -65,10 +64,16 @@ pub(crate) async fn serve(
     disk: Disk,
     members: Membership,
     data_dir: PathBuf,
+    socket: PathBuf,
     resets: mpsc::Sender<Reset>,
 ) -> anyhow::Result<()> {
     let Some(managed) = members.managed() else {
-        let socket = socket::admin_socket(&data_dir).context("cannot listen on the admin socket")?;
+        let socket = socket::admin_socket(&socket).with_context(|| {
+            format!(
+                "cannot listen on the admin socket {}: name another file with zke.adminSocket",
+                socket.display()
+            )
+        })?;
         let service = AdminServer::new(Service {
             disk,
             config_hash: String::new(),

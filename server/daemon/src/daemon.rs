@@ -32,6 +32,7 @@ use self::last_writes::LastWrites;
 use self::log_archive::LastReport;
 use self::slow_disk::{SAMPLE_INTERVAL, SlowDisk};
 use crate::access::Access;
+use crate::chart::readiness::Readiness;
 use crate::config::{Config, Listen, Live};
 use crate::files::followed_files::FollowedFiles;
 use crate::process::{logging, open_files};
@@ -59,6 +60,8 @@ pub struct Daemon {
     render_queue: WorkLimiter,
     pub findings: CachedStats,
     pub(crate) insight: Insight,
+    /// `None` outside the Helm chart.
+    pub(crate) in_chart: Option<Readiness>,
     pub(crate) log_archive: Mutex<LastReport>,
     pub(crate) last_writes: LastWrites,
     slow_disk: Mutex<SlowDisk>,
@@ -90,6 +93,7 @@ impl Daemon {
             closed_ports: Mutex::default(),
             live: Mutex::new(Live::at_start(&config)),
             slow_disk: Mutex::new(SlowDisk::new(config.slow_flush, Instant::now())),
+            in_chart: Readiness::of(&config),
             config,
             access: Arc::new(access),
             slots: Arc::new(slots),
@@ -116,6 +120,12 @@ impl Daemon {
             self.note_archiver(),
             self.watch_disk()
         );
+    }
+
+    /// Runs the background work of a server of the Helm chart. It calls other members, so it belongs on Raft's runtime.
+    pub(crate) async fn run_in_chart(self: Arc<Self>) {
+        let (Some(readiness), member) = (&self.in_chart, &self.clients.member) else { return };
+        tokio::join!(readiness.watch(member), member.announce_list());
     }
 
     /// Samples the flushes of the log, and logs slow ones.

@@ -9,6 +9,7 @@
 
 pub mod access;
 pub mod admin;
+mod chart;
 pub mod config;
 pub mod daemon;
 pub mod existing_data;

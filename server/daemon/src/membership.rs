@@ -1,6 +1,6 @@
 //! The place of this server in its ensemble, as the configuration describes it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::bail;
 use zke_admin::roles::Identities;
 use zke_consensus::transport::grpc::{Credentials, PemFiles, Security};
-use zke_consensus::{Configured, InitialServer, PeerNode, changed_size};
+use zke_consensus::{Configured, InitialServer, PeerNode};
 use zke_tree::{EnsembleId, MemberId};
 
 use crate::config::{
@@ -110,15 +110,6 @@ impl Membership {
                 known.len()
             ),
             _ => Ok(()),
-        }
-    }
-
-    /// Logs that the chart lists fewer servers than the disk has recorded. The remaining ones may have no quorum.
-    pub(crate) fn report_unlisted(&self, known: &BTreeMap<MemberId, PeerNode>) {
-        let names: BTreeSet<&str> = known.values().map(|node| node.name.as_str()).collect();
-        let listed = self.listed().len();
-        if names.len() > listed {
-            tracing::error!("{}", changed_size(names.len(), listed));
         }
     }
 

@@ -26,6 +26,7 @@ use zke_tree::newest_apply_level;
 
 use crate::access::Access;
 use crate::admin::{self, Disk, Front};
+use crate::chart;
 use crate::config::{Config, Ensemble, Loaded};
 use crate::daemon::{Daemon, briefing, history_note};
 use crate::existing_data::neighbours::Neighbours;
@@ -193,13 +194,15 @@ async fn serve(
         }
         _ => members.expect_own_disk(disk_member, &known)?,
     }
-    if config.is_in_chart {
-        members.report_unlisted(&known);
-    }
     answer_peers();
     let wait_max = first_start_wait(config.client_options.tick_ms, config.init_limit_ticks);
-    let founding =
-        raft.spawn(first_start(member.clone(), members.clone(), Neighbours::of(&config), wait_max));
+    let founding = raft.spawn(first_start(
+        member.clone(),
+        members.clone(),
+        Neighbours::of(&config),
+        wait_max,
+        config.is_in_chart,
+    ));
     let noting = tokio::spawn(history_note::keep_current(member.clone()));
     if config.audit {
         let audit = Audit::start(Arc::clone(&stats)).context("cannot start the thread of the audit log")?;
@@ -209,7 +212,13 @@ async fn serve(
     let daemon = Daemon::new(member.clone(), hub, stats, config, access);
     let (resets, mut requested_resets) = mpsc::channel(1);
     let open = Disk::Open(Front { daemon: Arc::clone(&daemon), runtime: Handle::current() });
-    let administration = admin::serve(open, members.clone(), daemon.config.data_dir.clone(), resets);
+    let administration = admin::serve(
+        open,
+        members.clone(),
+        daemon.config.data_dir.clone(),
+        daemon.config.admin_socket(),
+        resets,
+    );
     let administration = admin.spawn(async {
         if let Err(error) = administration.await {
             tracing::error!("the admin API has failed, so backups are not possible: {error:#}");
@@ -233,6 +242,7 @@ async fn serve(
         accepting.spawn(listener::run(socket, protocol, Arc::clone(&daemon), Arc::clone(&workers)));
     }
     tokio::spawn(Arc::clone(&daemon).follow_settings());
+    raft.spawn(Arc::clone(&daemon).run_in_chart());
     let running = Arc::clone(&daemon);
     tokio::spawn(async move { running.run().await });
     readiness::announce();
@@ -240,6 +250,9 @@ async fn serve(
     let mut reset = None;
     let outcome = tokio::select! {
         () = signalled.cancelled() => {
+            if daemon.config.is_in_chart {
+                chart::stop::wait_until_spare(&member, daemon.config.stop_delay_max).await;
+            }
             daemon.announce_stop();
             leave(&member, clients).await;
             Ok(StopReason::Stopped)
@@ -316,8 +329,13 @@ async fn serve_corrupt(
     let is_diverged = matches!(Identity::load(disk), Ok(Some(Identity { state: DiskState::Diverged, .. })));
     http.corrupt(&error.to_string(), metrics::health_text(is_diverged).context("cannot render the metrics")?);
     let (resets, mut requested_resets) = mpsc::channel(1);
-    let administration =
-        admin::serve(Disk::Corrupt(error.to_string()), members.clone(), config.data_dir.clone(), resets);
+    let administration = admin::serve(
+        Disk::Corrupt(error.to_string()),
+        members.clone(),
+        config.data_dir.clone(),
+        config.admin_socket(),
+        resets,
+    );
     tokio::select! {
         () = signalled.cancelled() => Ok(StopReason::Stopped),
         served = administration => served.map(|()| StopReason::Stopped),
@@ -396,7 +414,7 @@ fn setup(
             settings: crate::config::replicated(config),
             configured: members.configured(config),
             replace_blank_disks: config.replace_emptied_servers,
-            has_fixed_servers: config.is_in_chart,
+            is_in_chart: config.is_in_chart,
             newest_apply_level: newest_apply_level(),
             apply_level_max: config.apply_level_max,
         },
@@ -414,7 +432,13 @@ fn first_start_wait(tick_ms: i32, init_limit_ticks: i32) -> Duration {
 }
 
 /// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
-async fn first_start(member: MemberHandle, members: Membership, neighbours: Neighbours, wait_max: Duration) {
+async fn first_start(
+    member: MemberHandle,
+    members: Membership,
+    neighbours: Neighbours,
+    wait_max: Duration,
+    is_in_chart: bool,
+) {
     if members.managed().is_some() {
         return;
     }
@@ -426,7 +450,10 @@ async fn first_start(member: MemberHandle, members: Membership, neighbours: Neig
         return;
     }
     member.find_ensemble(&listed).await;
-    member.compare_with_file().await;
+    // In the chart, the ensemble follows the lists.
+    if !is_in_chart {
+        member.compare_with_file().await;
+    }
 }
 
 #[cfg(test)]

@@ -351,7 +351,7 @@ pub const KEYS: &[(&str, Effect)] = &[
         "zke.helmChart",
         Differs(
             "only zkd has this key: the chart zke sets it without the operator, so that a new ensemble needs all \
-             its servers, and other data on the volume is refused",
+             its servers, the membership follows their lists, and other data on the volume is refused",
         ),
     ),
     (
@@ -364,6 +364,35 @@ pub const KEYS: &[(&str, Effect)] = &[
         "zke.keytab",
         Differs("only zkd has this key: the keytab for Kerberos, instead of the one in the JAAS file"),
     ),
+    (
+        "zke.maxStopDelayMs",
+        Differs(
+            "only zkd has this key: with zke.helmChart, how long a member delays its stop while the quorum needs it; 20000 by default",
+        ),
+    ),
+    (
+        "zke.adminSocket",
+        Differs(
+            "only zkd has this key: the path of the admin socket, for a dataDir that cannot hold sockets; admin.sock in dataDir by default",
+        ),
+    ),
+    (
+        "zke.usersFile",
+        Differs(
+            "only zkd has this key: a file with users and their passwords, which is read again when it changes",
+        ),
+    ),
+    (
+        "zke.userNames",
+        Differs(
+            "only zkd has this key: users, separated by commas; zke.usersFile is then a list of their passwords",
+        ),
+    ),
+    (
+        "zke.ssl.keyFile",
+        Differs("only zkd has this key: the private key in PEM, if the key store has only certificates"),
+    ),
+    ("zke.requireTls", Differs("only zkd has this key: clientPort also accepts only TLS")),
     ("zke.", Honoured),
 ];
 

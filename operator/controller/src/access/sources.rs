@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
-use zke_admin::users::SuperUser;
+use zke_admin::users::{SuperUser, passwords_in_list};
 use zke_api::{USER_LABEL, UsersInKey};
 use zke_net::pem::{self, PemError};
 
@@ -102,17 +102,8 @@ pub fn passwords_in_key(
     UsersInKey { key, names }: &UsersInKey,
 ) -> Result<BTreeMap<String, String>, String> {
     let list = text(data, key).ok_or_else(|| format!("it needs a text in the key {key}"))?;
-    let separators: &[char] =
-        if names.len() == 1 { &['\r', '\n'] } else { &['\r', '\n', '\t', ' ', ',', ';'] };
-    let listed: Vec<_> = list.split(separators).filter(|part| !part.is_empty()).map(bytes).collect();
-    if listed.len() != names.len() {
-        return Err(format!(
-            "its key {key} needs one password for each user, {} in total, but has {}",
-            names.len(),
-            listed.len()
-        ));
-    }
-    passwords(&names.iter().cloned().zip(listed).collect())
+    let listed = passwords_in_list(names, &list).map_err(|problem| format!("its key {key} {problem}"))?;
+    passwords(&listed.into_iter().map(|(name, password)| (name, bytes(&password))).collect())
 }
 
 pub fn password(data: &Data, key: &str) -> Result<String, String> {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -54,6 +55,7 @@ pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) log_room: Arc<LogRoom>,
     /// See [`MemberHandle::set_note`](crate::MemberHandle::set_note).
     pub(crate) note: parking_lot::Mutex<String>,
+    pub(crate) is_leaving: AtomicBool,
 }
 
 impl<R: AsyncRuntime> Acceptor<R> {

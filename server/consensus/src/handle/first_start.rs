@@ -21,7 +21,7 @@ use zke_tree::{EnsembleId, MemberId, State};
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::{MemberHandle, Parts};
-use crate::membership::fixed_servers;
+use crate::membership::chart_lists;
 use crate::membership::founding::{
     self, Answer, Ballot, Decision, FoundingRequest, InitialConfig, InitialServer, Occupant, Record,
     UNKNOWN_ENSEMBLE, is_majority,
@@ -101,12 +101,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             } else {
                 since = None;
             }
-            let is_fixed = parts.core.options.has_fixed_servers;
-            let has_waited = !is_fixed && since.is_some_and(|since| since.elapsed() >= wait_max);
+            let is_in_chart = parts.core.options.is_in_chart;
+            let has_waited = !is_in_chart && since.is_some_and(|since| since.elapsed() >= wait_max);
             let mut decision = founding::decide(listed, parts.core.member.name(), &answers, has_waited);
             if let Decision::Outside { why, .. } | Decision::Wait { why } = &mut decision
-                && is_fixed
-                && let Some(reason) = fixed_servers::reason(listed, &answers)
+                && is_in_chart
+                && let Some(reason) = chart_lists::reason(listed, &answers)
             {
                 *why = reason;
             }

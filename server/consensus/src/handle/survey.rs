@@ -1,9 +1,10 @@
 //! A survey of all members, so that each of them can show who leads and who lags.
 //!
-//! It needs no leader and no quorum. The answers are for administrators and their tools: no decision of a member depends
-//! on them.
+//! It needs no leader and no quorum. The answers are for administrators and their tools, and for the time of a stop. No
+//! decision about data depends on them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -36,6 +37,8 @@ pub struct MemberReport {
     pub is_ready: bool,
     /// The text of [`MemberHandle::set_note`].
     pub note: String,
+    /// See [`MemberHandle::announce_leaving`].
+    pub is_leaving: bool,
 }
 
 /// The progress of one member, as the leader sees it.
@@ -62,6 +65,7 @@ impl MemberReport {
         }
         out.put_u8(self.is_ready.into());
         put_blob(&mut out, self.note.as_bytes());
+        out.put_u8(self.is_leaving.into());
         out.freeze()
     }
 
@@ -76,7 +80,8 @@ impl MemberReport {
         let replication = replication.collect::<Decoded<_>>()?;
         let (is_ready, note) =
             if from.is_at_end() { (true, String::new()) } else { (from.bool()?, from.string()?) };
-        Ok(MemberReport { term, last_zxid, low_on_space, replication, is_ready, note })
+        let is_leaving = !from.is_at_end() && from.bool()?;
+        Ok(MemberReport { term, last_zxid, low_on_space, replication, is_ready, note, is_leaving })
     }
 }
 
@@ -96,6 +101,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
             replication: replication.collect(),
             is_ready: self.serving.latest().get().is_ready(),
             note,
+            is_leaving: self.is_leaving.load(Ordering::Relaxed),
             low_on_space: self.space.is_low(),
             last_zxid: self.core.replica.summary().last_zxid,
         }

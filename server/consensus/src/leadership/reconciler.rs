@@ -13,6 +13,7 @@ use zke_wire::{Role, Server, Zxid};
 use crate::admin_error::{AdminError, precondition};
 use crate::core::Core;
 use crate::leadership::Leadership;
+use crate::membership::chart_lists::ANNOUNCED_MS;
 use crate::membership::config_index;
 use crate::membership::configuration::disks::{self, BlankDisks, Finding};
 use crate::membership::configuration::plan::{self, Change, MemberView};
@@ -37,6 +38,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
     /// Keeps the configuration and the membership equal while this member leads. Returns when `term` has ended.
     pub(crate) async fn run(&self, term: u64) {
         let (mut told, mut blank) = (String::new(), BlankDisks::default());
+        let begun_ms = self.core.clock.boot_ms();
         while self.core.leads(term) {
             let step = match &self.core.options.configured {
                 // At the election, the log did not yet say that the ensemble follows.
@@ -45,7 +47,10 @@ impl<R: AsyncRuntime> Reconciler<R> {
                     Ok(())
                 }
                 Configured::Nowhere => std::future::pending().await,
-                Configured::ByClients { first } => self.follow_clients(first, &mut blank).await,
+                Configured::ByClients { first } => {
+                    let resized = self.follow_chart(begun_ms).await;
+                    self.follow_clients(first, &mut blank).await.and(resized)
+                }
                 Configured::ByOperator { client_port } => self.follow_operator(*client_port).await,
             };
             match step {
@@ -101,6 +106,26 @@ impl<R: AsyncRuntime> Reconciler<R> {
         let participants = || first.iter().filter(|server| server.role == Role::Participant);
         let present = participants().filter(|server| voting.contains(&PeerNode::of(server).name));
         present.count() > participants().count() / 2
+    }
+
+    /// Makes the configuration follow the lists of the chart's servers. This leader has led since `begun_ms`.
+    async fn follow_chart(&self, begun_ms: u64) -> Result<(), AdminError> {
+        let now_ms = self.core.clock.boot_ms();
+        if !self.core.options.is_in_chart || self.has_other_name() || now_ms < begun_ms + ANNOUNCED_MS {
+            return Ok(());
+        }
+        let Some(configuration) = self.core.replica.peek::<R, _>(State::configuration).await else {
+            return Ok(());
+        };
+        let present: Vec<Server> = configuration.servers().cloned().collect();
+        let Some(servers) = self.core.chart_lists.lock().resized(&present, now_ms) else { return Ok(()) };
+        let voters = servers.iter().filter(|server| server.role == Role::Participant).count();
+        tracing::info!(
+            servers = servers.len(),
+            voters,
+            "the chart's servers have changed: updating /zookeeper/config"
+        );
+        self.configure(configuration.version(), file::lines(&servers)).await
     }
 
     async fn follow_clients(&self, first: &[Server], blank: &mut BlankDisks) -> Result<(), AdminError> {

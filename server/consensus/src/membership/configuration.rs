@@ -68,10 +68,7 @@ pub(crate) async fn compare_with_file<R: AsyncRuntime>(core: &Core<R>) {
     while !core.is_stopping() {
         let configuration = core.replica.peek::<R, _>(State::configuration).await;
         if let Some(configuration) = configuration {
-            let members = configuration.servers().count();
-            if core.options.has_fixed_servers && members != first.len() {
-                tracing::error!("{}", super::fixed_servers::changed_size(members, first.len()));
-            } else if let Some(differences) = file::differences(first, &configuration) {
+            if let Some(differences) = file::differences(first, &configuration) {
                 tracing::warn!(
                     "this server's configuration file differs from the membership, which stays unchanged: {differences}"
                 );

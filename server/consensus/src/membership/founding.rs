@@ -65,6 +65,8 @@ pub(crate) enum FoundingRequest {
     Status,
     Promise(Ballot),
     Agree(Ballot, InitialConfig),
+    /// Like `Status`, with the `server.N` lines of the sender: see [`super::chart_lists`].
+    Announce(String),
 }
 
 impl Ballot {
@@ -100,7 +102,10 @@ impl Record {
                 self.promised = *ballot;
                 self.agreed = Some((*ballot, initial_config.clone()));
             }
-            FoundingRequest::Status | FoundingRequest::Promise(_) | FoundingRequest::Agree(..) => {}
+            FoundingRequest::Status
+            | FoundingRequest::Promise(_)
+            | FoundingRequest::Agree(..)
+            | FoundingRequest::Announce(_) => {}
         }
     }
 

@@ -76,6 +76,9 @@ impl Promises {
         question: FoundingRequest,
         from: &str,
     ) -> Result<Answer, StorageError> {
+        if let FoundingRequest::Announce(lines) = &question {
+            core.chart_lists.lock().record(from, lines, core.clock.boot_ms());
+        }
         let identity = core.member.identity();
         let record = match identity.ensemble {
             None => self.change(|record| record.apply(&question))?,

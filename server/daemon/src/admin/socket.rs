@@ -1,21 +1,23 @@
 //! The Unix socket of the admin API.
 
 use std::io;
+use std::os::unix::fs::FileTypeExt as _;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use tokio::net::UnixListener;
+use zke_config::ADMIN_SOCKET;
 use zke_net::local_socket;
 
-/// The socket of the admin API without an operator. Write permission on the file grants access.
-pub const ADMIN_SOCKET: &str = "admin.sock";
-
-/// Opens the socket of the admin API in a data directory. Deletes the socket of a killed process first: the lock of the
-/// directory ensures that no other process uses it.
-pub fn admin_socket(data_dir: &Path) -> io::Result<UnixListener> {
-    let path = data_dir.join(ADMIN_SOCKET);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
+/// Opens the socket of the admin API. Deletes the socket of a killed process first, but no other file, and no socket of a
+/// running server.
+pub fn admin_socket(path: &Path) -> io::Result<UnixListener> {
+    let is_socket = path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket());
+    if (is_socket || path.ends_with(ADMIN_SOCKET)) && UnixStream::connect(path).is_err() {
+        match std::fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
     }
-    local_socket::listen(&path)
+    local_socket::listen(path)
 }

@@ -20,8 +20,8 @@ pub(crate) fn refuse_in_chart(data_dir: &Path) -> Result<()> {
     let Some(volume) = data_dir.parent().filter(|_| !data_dir.join(IDENTITY).exists()) else { return Ok(()) };
     if volume.join(IDENTITY).exists() {
         bail!(
-            "{} has the data of a member under the operator: set ensemble.useOperator back to true. To run without \
-             the operator, restore a backup to new claims: see {PAGE}",
+            "{} has the data of a member under the operator: remove ensemble.dropIn, or set ensemble.useOperator back to true. To run without \
+             the operator, restore a backup to new claims: see docs/tasks/chart-operations.md",
             volume.display()
         );
     }
@@ -45,8 +45,8 @@ pub(crate) fn refuse_under_operator(volume: &Path) -> Result<()> {
     let folder = volume.join(CHART_FOLDER);
     if !volume.join(IDENTITY).exists() && folder.join(IDENTITY).exists() {
         bail!(
-            "{} has the data of a server without the operator: set ensemble.useOperator back to false. To move to \
-             the operator, restore a backup to new claims: see {PAGE}",
+            "{} has the data of a server without the operator: set ensemble.dropIn back to true, or ensemble.useOperator back to false. To move to \
+             the operator, restore a backup to new claims: see docs/tasks/chart-operations.md",
             folder.display()
         );
     }

@@ -1,12 +1,12 @@
 //! Finds out whether a listed server that does not answer as a member is really absent.
 //!
-//! Only the hosts of the `server.N` lines are contacted, only while this disk is blank, and only `srvr` is sent.
+//! Only the hosts of the `server.N` lines are contacted, only while this server has no quorum, and only `srvr` is sent.
 
 use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use zke_consensus::{Occupant, PeerNode};
 
@@ -60,6 +60,28 @@ impl Neighbours {
             _ => listens.then_some(Occupant::Silent),
         }
     }
+}
+
+/// Whether certainly no program runs in the place of a server: its host refuses all ports, or has no address. Either could
+/// also be a fault of this server's network, so its `own` host must have an address.
+pub(crate) async fn is_down(server: &Server, own: &Host) -> bool {
+    let host = &server.peer.host;
+    match tokio::join!(has_address(own), has_address(host)) {
+        (Some(true), Some(true)) => {}
+        found => return found == (Some(true), Some(false)),
+    }
+    let client_port = server.clients.as_ref().map(|listen| listen.port);
+    for port in [server.peer.port, server.election_port].into_iter().chain(client_port) {
+        if !connect(host, port).await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns `None` if DNS does not answer in time.
+async fn has_address(host: &Host) -> Option<bool> {
+    timeout(LIMIT, lookup_host((host.as_str(), 0))).await.ok().map(|found| found.is_ok())
 }
 
 async fn connect(host: &Host, port: u16) -> io::Result<TcpStream> {

@@ -17,8 +17,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, options};
 use zke_consensus::Serving;
-use zke_front::clients::Clients;
 
+use crate::chart::readiness::Readiness;
 use crate::daemon::Daemon;
 use crate::monitoring::figures::{self, ByNamespace};
 use crate::monitoring::view;
@@ -58,29 +58,32 @@ async fn livez(State(daemon): State<Arc<Daemon>>) -> Answer {
     }
 }
 
-/// Reports whether this member has a vote, serves clients, and completes writes.
+/// Reports whether this member has a vote, serves clients, and completes writes. The chart has [its own rules](Readiness).
 async fn readyz(State(daemon): State<Arc<Daemon>>) -> Answer {
-    match unready(&daemon.clients).or_else(|| daemon.port_problem()) {
+    match unready(&daemon).or_else(|| daemon.port_problem()) {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }
 
 /// Returns why this member is not ready; `None` if it is.
-pub fn unready(clients: &Clients) -> Option<String> {
-    let status = clients.member.status();
-    if clients.stop.is_cancelled() {
+fn unready(daemon: &Daemon) -> Option<String> {
+    let (status, in_chart) = (daemon.clients.member.status(), daemon.in_chart.as_ref());
+    if daemon.clients.stop.is_cancelled() {
         return Some("this process is stopping".to_owned());
+    }
+    if in_chart.is_some_and(|pod| pod.lets_update_pass(&status)) {
+        return None;
     }
     if let Serving::No(reason) = status.serving
         && !status.serving.is_ready()
     {
         return Some(reason.to_string());
     }
-    if !status.is_voter() {
+    if !status.is_voter() && in_chart.is_none_or(Readiness::needs_vote) {
         return Some("this member has no vote yet".to_owned());
     }
-    status.stalled.map(|reason| reason.to_string())
+    status.stalled.map(|reason| reason.to_string()).or_else(|| in_chart?.unfinished_shrink(&status))
 }
 
 async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {

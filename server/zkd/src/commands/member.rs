@@ -15,7 +15,7 @@ use zke_net::local_socket;
 use zke_net::tls::{self, ClientIdentity, TlsError};
 use zke_storage::disk::links;
 
-use super::disk::directories::Directories;
+use super::disk::directories::layout;
 use super::report::{Failure, Outcome, Reason};
 
 /// Time limit for retrying the connection: a pod may be restarting. After that, the Job itself retries.
@@ -48,7 +48,7 @@ impl MemberTarget {
     /// The socket of the member, if it is on this machine.
     pub fn socket(&self) -> Outcome<Option<PathBuf>> {
         let Some(file) = &self.config else { return Ok(self.socket.clone()) };
-        Ok(Some(Directories::of_config(file)?.data.join("admin.sock")))
+        Ok(Some(layout(file)?.admin_socket))
     }
 
     /// # Errors

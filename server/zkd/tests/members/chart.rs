@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
@@ -19,7 +20,7 @@ fn start_first(members: &mut Members, is_alone: bool) {
 }
 
 #[test]
-fn added_servers_never_serve_and_say_what_to_do() {
+fn added_servers_join_the_ensemble_and_a_needed_member_delays_its_stop() {
     let mut members = Members::configure(3, CHART);
     start_first(&mut members, true);
     members[0].wait_serving().unwrap();
@@ -28,13 +29,19 @@ fn added_servers_never_serve_and_say_what_to_do() {
 
     (1..3).for_each(|member| members[member].launch().unwrap());
     members[1].wait_logged("a new ensemble needs all of them", 1).unwrap();
-    sleep(Duration::from_secs(3));
+    sleep(Duration::from_secs(1));
+    start_first(&mut members, true);
+    (1..3).for_each(|member| members[member].wait_serving().unwrap());
+    members[0].shut_down().unwrap();
+
+    members[1].signal(Signal::TERM).unwrap();
+    members[1].wait_logged("delaying the stop", 1).unwrap();
+    let mut client = Raw::connect(members[2].address).0;
+    client.call(raw::create("/later", "", 0)).unwrap();
+    assert_eq!(raw::data_of(client.call(raw::get("/kept"))).0, "data");
     start_first(&mut members, false);
-    members[0].wait_logged("the ensemble has 1 members, and not 3: set replicaCount back", 1).unwrap();
-    members[2].wait_logged("If you have raised replicaCount, set replicaCount back", 1).unwrap();
-    assert_eq!([members[1].mode(), members[2].mode()], [None, None]);
-    members[0].wait_serving().unwrap();
-    assert_eq!(raw::data_of(Raw::connect(members[0].address).0.call(raw::get("/kept"))).0, "data");
+    assert!(members[1].wait_end().unwrap().success());
+    assert!(!members[1].log().contains("grace period"));
 }
 
 #[test]
@@ -44,7 +51,6 @@ fn a_remaining_server_does_not_serve_alone_and_says_what_to_do() {
     members.iter_mut().for_each(|server| server.kill().unwrap());
     start_first(&mut members, true);
     members[0].wait_logged("the ensemble has 3 members, and not 1: set replicaCount back", 1).unwrap();
-    sleep(Duration::from_secs(2));
     assert_eq!(members[0].mode(), None);
 
     (1..3).for_each(|member| members[member].launch().unwrap());

@@ -13,6 +13,7 @@ use crate::types::codec::{Decoded, Decoder, put_blob, put_ensemble, put_nodes};
 const STATUS: u8 = 1;
 const PROMISE: u8 = 2;
 const AGREE: u8 = 3;
+const ANNOUNCE: u8 = 4;
 
 /// The answer to a [`FoundingRequest`]: the state of the server after it has applied or refused the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +31,10 @@ impl FoundingRequest {
         let mut out = BytesMut::new();
         match self {
             FoundingRequest::Status => out.put_u8(STATUS),
+            FoundingRequest::Announce(lines) => {
+                out.put_u8(ANNOUNCE);
+                put_blob(&mut out, lines.as_bytes());
+            }
             FoundingRequest::Promise(ballot) => {
                 out.put_u8(PROMISE);
                 put_ballot(&mut out, *ballot);
@@ -49,6 +54,7 @@ impl FoundingRequest {
             STATUS => FoundingRequest::Status,
             PROMISE => FoundingRequest::Promise(ballot(&mut decoder)?),
             AGREE => FoundingRequest::Agree(ballot(&mut decoder)?, initial_config(&mut decoder)?),
+            ANNOUNCE => FoundingRequest::Announce(decoder.string()?),
             _ => return Err(decoder.wrong()),
         };
         decoder.end()?;

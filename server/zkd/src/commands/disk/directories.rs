@@ -64,8 +64,7 @@ impl Directories {
     }
 
     pub fn of_config(file: &Path) -> Outcome<Self> {
-        let config::Layout { data_dir, log_dir, has_servers } =
-            config::layout(file).map_err(|error| Failure::new(Reason::InvalidRequest, chain(&error)))?;
+        let config::Layout { data_dir, log_dir, has_servers, .. } = layout(file)?;
         Ok(Self { data: data_dir, log: log_dir, config: Some(file.into()), has_servers })
     }
 
@@ -187,6 +186,10 @@ impl Directories {
         }
         advice + &owner_advice(self.paths())
     }
+}
+
+pub(crate) fn layout(file: &Path) -> Outcome<config::Layout> {
+    config::layout(file).map_err(|error| Failure::new(Reason::InvalidRequest, chain(&error)))
 }
 
 /// The member name of a server with or without a `myid`.

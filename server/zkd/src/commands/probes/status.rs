@@ -16,7 +16,6 @@ use zke_admin::v1::admin_client::AdminClient;
 use zke_net::local_socket;
 use zke_storage::disk::links;
 
-use zkd::admin::ADMIN_SOCKET;
 use zkd::config::Arguments;
 use zkd::existing_data::neighbours::SRVR_BYTES_MAX;
 use zkd::sockets;
@@ -50,14 +49,14 @@ fn ask(arguments: &Arguments) -> Result<String> {
         links::check(&layout.data_dir.join("myid")).context("cannot read myid")?;
     }
     let config = zkd::config::load(arguments)?.config;
-    let port = config.clients.filter(|_| !config.security.requires_tls);
+    let port = config.clients.clone().filter(|_| !config.security.requires_tls);
     let address = port.as_ref().map(|port| {
         let host = port.host.as_ref().filter(|host| !host.is_unspecified());
         (host.map_or("127.0.0.1", |host| host.as_str()), port.port)
     });
     if config.follow.is_some() {
         // The port may be ZooKeeper's, whose answer to `srvr` says nothing about this server.
-        let socket = config.data_dir.join(ADMIN_SOCKET);
+        let socket = config.admin_socket();
         let summary = inspect(&socket).or_else(|error| address.and_then(summary).ok_or(error));
         let summary = summary.with_context(|| {
             format!("cannot reach the server at {}: check that it runs, and as your user", socket.display())
