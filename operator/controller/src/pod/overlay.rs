@@ -198,6 +198,10 @@ fn leaves(template: &Value) -> Leaves {
 
 /// Returns why the value at this path must not change.
 fn guard(path: &str, own: &Leaves) -> Option<&'static str> {
+    // The chart `zke` keeps this label after a move to the operator, because a rollback makes its Services select it.
+    if path.strip_prefix("metadata.labels.") == Some(zke_api::WITHOUT_OPERATOR_LABEL) {
+        return None;
+    }
     if let Some((_, why)) = GUARDED.iter().find(|(guarded, _)| is_below(path, guarded)) {
         let is_timing = path.ends_with("Seconds") || path.ends_with("Threshold");
         return (*why != PROBE || !is_timing).then_some(why);

@@ -27,6 +27,9 @@ pub const DATA_PATH: &str = "/var/lib/zkd";
 pub const TLS_PATH: &str = "/etc/zkd-tls";
 const CONFIG_PATH: &str = "/etc/zkd";
 pub const CONFIG_HASH_ANNOTATION: &str = "zkensemble.dev/config-hash";
+/// The ports that Linkerd's proxy leaves alone. It would move their traffic to its own port, which the NetworkPolicy closes.
+pub const UNMESHED_PORTS_ANNOTATIONS: [&str; 2] =
+    ["config.linkerd.io/skip-inbound-ports", "config.linkerd.io/skip-outbound-ports"];
 /// The grace period of a member's pod. Draining ends after 2 s; the rest of the time is for a slow last flush.
 pub const TERMINATION_GRACE_PERIOD_S: i64 = 30;
 /// The default resource requests. The servers of docs/reference/benchmarks.md use 110 MiB with a small tree. A higher
@@ -37,6 +40,9 @@ pub fn template(ensemble: &Ensemble, config: &ZooCfg) -> PodTemplateSpec {
     let scheduling = &ensemble.spec.scheduling;
     let pull_secrets = ensemble.spec.image.pull_secrets.clone();
     let mut annotations = BTreeMap::from([(CONFIG_HASH_ANNOTATION.to_owned(), config.hash.clone())]);
+    annotations.extend(
+        UNMESHED_PORTS_ANNOTATIONS.map(|key| (key.to_owned(), format!("{},{}", PEER_PORT.1, ADMIN_PORT.1))),
+    );
     if let Some(at) = &ensemble.restarted_at {
         annotations.insert(RESTARTED_AT_ANNOTATION.to_owned(), at.clone());
     }

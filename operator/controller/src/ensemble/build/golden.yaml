@@ -280,6 +280,8 @@ spec:
   template:
     metadata:
       annotations:
+        config.linkerd.io/skip-inbound-ports: 2888,2889
+        config.linkerd.io/skip-outbound-ports: 2888,2889
         zkensemble.dev/config-hash: 3c9a284080a70381
       labels:
         app.kubernetes.io/instance: shop

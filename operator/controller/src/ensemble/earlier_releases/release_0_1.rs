@@ -56,6 +56,8 @@ fn rendered(ensemble: &Ensemble) -> String {
 /// Returns the template of release 0.1.
 pub fn pods(ensemble: &Ensemble) -> PodTemplateSpec {
     let mut pods = pod_template::template(ensemble, &zoo_cfg::render(ensemble));
+    let annotations = pods.metadata.get_or_insert_default().annotations.get_or_insert_default();
+    annotations.retain(|key, _| !pod_template::UNMESHED_PORTS_ANNOTATIONS.contains(&key.as_str()));
     let mut context = PodIds::OF_IMAGE.security_context();
     context.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     pods.spec.get_or_insert_default().security_context = Some(context);

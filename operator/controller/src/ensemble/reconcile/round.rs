@@ -202,7 +202,7 @@ impl Run<'_> {
         let is_outdated = round.outcomes.failure(Part::Access).is_some_and(|error| !error.is_transient());
         access::Report::write(round.access.as_ref(), is_outdated, &mut next, ensemble, now);
         access::tls_mode::report(&mut next, ensemble, observation, template);
-        status::settings::report(&mut next, ensemble, &self.settings, now);
+        status::settings::report(&mut next, ensemble, observation, &self.settings, now);
         let fields = self.object.managed_fields();
         memory.of(&ensemble.uid, |known| known.writers.report(fields, release, &mut next, (now, begun)));
         next

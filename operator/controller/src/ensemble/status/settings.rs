@@ -5,14 +5,31 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use zke_api::ZkEnsembleStatus;
 use zke_api::condition::{self, condition};
 
+use crate::ensemble::observe::Observation;
 use crate::model::ensemble::Ensemble;
 use crate::pod::settings_check::Verdict;
 use crate::text::shortened;
 
-pub fn report(status: &mut ZkEnsembleStatus, ensemble: &Ensemble, verdict: &Verdict, now: Timestamp) {
+const PROXY: &str = "Linkerd has injected its proxy into the members, so their NetworkPolicy blocks clients in the mesh: add \
+    linkerd.io/inject: disabled to spec.podTemplate.metadata.annotations, or see docs/tasks/pods.md";
+
+pub fn report(
+    status: &mut ZkEnsembleStatus,
+    ensemble: &Ensemble,
+    observation: &Observation,
+    verdict: &Verdict,
+    now: Timestamp,
+) {
     let type_ = condition::SETTING_IN_DOUBT;
-    let Verdict::Doubtful(message) = verdict else { return condition::clear(&mut status.conditions, type_) };
-    let said =
-        condition(type_, true, "ValueMayBeRefused", shortened(message), Some(ensemble.generation), Time(now));
+    let pods = observation.pods.values().flat_map(|pod| &pod.spec);
+    let mut containers =
+        pods.flat_map(|pod| pod.containers.iter().chain(pod.init_containers.iter().flatten()));
+    let has_proxy = containers.any(|container| container.name == "linkerd-proxy");
+    let (reason, message) = match verdict {
+        Verdict::Doubtful(message) => ("ValueMayBeRefused", shortened(message)),
+        _ if has_proxy && ensemble.spec.network_policy.enabled => ("ProxyInjected", PROXY.to_owned()),
+        _ => return condition::clear(&mut status.conditions, type_),
+    };
+    let said = condition(type_, true, reason, message, Some(ensemble.generation), Time(now));
     condition::set(&mut status.conditions, said);
 }

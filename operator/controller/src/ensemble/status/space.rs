@@ -1,13 +1,15 @@
 //! Sets the condition `LowOnSpace`. It never affects `Ready`, and its message has no sizes, which change with each write.
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use zke_admin::v1::{Medium, StatusResponse};
-use zke_api::ZkEnsembleStatus;
 use zke_api::condition::{self, condition};
+use zke_api::{Quantity, ZkEnsembleStatus};
 
 use crate::ensemble::observe::Observation;
 use crate::model::ensemble::Ensemble;
+use crate::pod::pod_template::CONTAINER;
 
 /// Reports the worst shortage, with the members that have it.
 pub(super) fn report_space(
@@ -41,9 +43,20 @@ pub(super) fn report_space(
     } else {
         format!("has filled more than three quarters of its share of the {medium} of {pods}")
     };
-    let message =
+    let mut message =
         format!("the tree {state}. Raise {field}, or delete znodes: zke du shows the largest subtrees");
+    if worst.1 == Medium::Memory
+        && observation.pods.values().any(|pod| has_less_memory(pod, ensemble) == Some(true))
+    {
+        message += ". A pod has a lower memory limit than the spec: give a Vertical Pod Autoscaler controlledValues: RequestsOnly";
+    }
     let said =
         condition(condition::LOW_ON_SPACE, true, reason, message, Some(ensemble.generation), Time(now));
     condition::set(&mut status.conditions, said);
+}
+
+fn has_less_memory(pod: &Pod, ensemble: &Ensemble) -> Option<bool> {
+    let server = pod.spec.as_ref()?.containers.iter().find(|container| container.name == CONTAINER)?;
+    let limit = Quantity(server.resources.as_ref()?.limits.as_ref()?.get("memory")?.0.clone());
+    Some(limit.as_u64()? < ensemble.spec.resources.limits.get("memory")?.as_u64()?)
 }
