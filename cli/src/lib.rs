@@ -71,7 +71,9 @@ async fn run(CommandLine { command, mut place, format }: CommandLine) -> Result<
         Command::Suspend(asked) => pause::run(&place, &asked, DesiredState::Suspended, format).await,
         Command::Hibernate(asked) => pause::run(&place, &asked, DesiredState::Hibernated, format).await,
         Command::Resume(asked) => pause::run(&place, &asked, DesiredState::Running, format).await,
-        Command::Recover(asked) => recover::run(&target(&asked.named).await?, &asked, format).await,
+        Command::Recover(asked) => {
+            recover::run(&place.find_to_repair(asked.named.name.as_deref()).await?, &asked, format).await
+        }
         Command::Compare(asked) => {
             take_over::compare::run(&target(&asked.named).await?, &asked, format).await
         }

@@ -11,6 +11,7 @@ pub mod recover;
 pub mod restart;
 pub mod restore;
 pub mod take_over;
+mod volumes;
 
 use std::env;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -155,20 +156,27 @@ fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> R
     let ended = arguments(program.args([command, "--report", "/dev/stdout"])).output();
     let ended = ended.context("cannot start zkd: it must be beside zke, or in PATH")?;
     let printed = String::from_utf8_lossy(&ended.stdout);
-    let (paths, report): (Vec<_>, Vec<_>) = printed.lines().partition(is_listed_path);
+    let report: String = printed.lines().filter(|line| !is_listed_path(line)).collect();
     let log = String::from_utf8_lossy(&ended.stderr);
-    let mut report = Report::parse(&report.concat())
-        .unwrap_or_else(|| Report::new(Reason::Unknown, log.trim().to_owned()));
-    if let Some(subtree) = &mut report.subtree {
-        if !paths.is_empty() {
-            subtree.paths = paths.into_iter().map(str::to_owned).collect();
-        }
-        subtree.differing_paths = differing_paths(&log);
-    }
+    let report =
+        Report::parse(&report).unwrap_or_else(|| Report::new(Reason::Unknown, log.trim().to_owned()));
+    let report = with_all_paths(report, &printed, &log);
     match ended.status.success() {
         true => Ok(report),
         false => Err(Exit::of_reason(Reason::parse(&report.reason)).because(report.message)),
     }
+}
+
+/// Completes the report on a subtree from the standard output and the standard error of `zkd`.
+fn with_all_paths(mut report: Report, printed: &str, log: &str) -> Report {
+    if let Some(subtree) = &mut report.subtree {
+        let paths: Vec<_> = printed.lines().filter(is_listed_path).map(str::to_owned).collect();
+        if !paths.is_empty() {
+            subtree.paths = paths;
+        }
+        subtree.differing_paths = differing_paths(log);
+    }
+    report
 }
 
 /// Whether a line of `zkd` is a path of a dry run. Its report has only the first paths.

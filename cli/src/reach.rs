@@ -19,7 +19,7 @@ use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use zke_admin::insight::Summary;
-use zke_config::Layout;
+use zke_config::{ADMIN_SOCKET, Layout};
 
 use crate::exit::{Exit, sentence};
 use crate::output;
@@ -56,6 +56,9 @@ pub struct ConnectOptions {
     /// Like --data-dir, for the directories in this zoo.cfg
     #[arg(long = "config", global = true, value_name = "FILE")]
     configs: Vec<PathBuf>,
+    /// The admin socket for the `dataDir` of each of `configs`.
+    #[arg(skip)]
+    sockets: BTreeMap<PathBuf, PathBuf>,
     /// How long to wait for one answer
     #[arg(long, global = true, value_name = "TIME", default_value = "10s", value_parser = crate::common_args::duration)]
     request_timeout: Duration,
@@ -86,7 +89,9 @@ impl ConnectOptions {
             let variables = env::vars_os()
                 .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
             let layout = Layout::of(file, text.trim_start_matches('\u{feff}'), variables);
-            self.data_dirs.insert(number, layout.map_err(|error| Exit::Usage.wrap(error))?.data_dir);
+            let Layout { data_dir, admin_socket, .. } = layout.map_err(|error| Exit::Usage.wrap(error))?;
+            self.sockets.insert(data_dir.clone(), admin_socket);
+            self.data_dirs.insert(number, data_dir);
         }
         Ok(())
     }
@@ -97,6 +102,11 @@ impl ConnectOptions {
             Some((file, _)) => ["--config".as_ref(), file],
             None => ["--data-dir".as_ref(), data_dir],
         }
+    }
+
+    /// Returns the admin socket for one of the `data_dirs`.
+    pub fn socket(&self, data_dir: &Path) -> PathBuf {
+        self.sockets.get(data_dir).cloned().unwrap_or_else(|| data_dir.join(ADMIN_SOCKET))
     }
 
     pub fn is_kubernetes(&self) -> bool {
@@ -112,6 +122,13 @@ impl ConnectOptions {
     }
 
     pub async fn find(&self, name: Option<&str>) -> Result<Target<'_>> {
+        let target = self.find_to_repair(name).await?;
+        target.unmanaged.iter().try_for_each(Unmanaged::expect_running)?;
+        Ok(target)
+    }
+
+    /// Like [`Self::find`], and accepts an ensemble that an interrupted restore or recovery has left stopped.
+    pub async fn find_to_repair(&self, name: Option<&str>) -> Result<Target<'_>> {
         if let Some((one, other)) = self.ensemble.as_deref().zip(name).filter(|(one, other)| one != other) {
             return Err(
                 Exit::Usage.because(format!("two ensembles are named, {one} and {other}: name only one"))
@@ -129,9 +146,12 @@ impl ConnectOptions {
                 Ok(managed) => (Some(managed), None),
                 Err(error) => (None, Some(Unmanaged::find(cluster.clone(), name, error).await?)),
             };
+            unmanaged.iter().filter(|it| it.replicas() == 0).try_for_each(Unmanaged::expect_running)?;
+            let secure_port =
+                unmanaged.as_ref().and_then(Unmanaged::secure_port).unwrap_or(SECURE_CLIENT_PORT);
             let pods = managed.iter().flat_map(|it| &it.status.members).map(|pod| pod.name.clone());
             let pods = pods.chain(unmanaged.iter().flat_map(Unmanaged::pods));
-            let members = pods.map(|pod| member(pod, Route::Pod(cluster.clone()))).collect();
+            let members = pods.map(|pod| member(pod, Route::Pod(cluster.clone(), secure_port))).collect();
             return Ok(Target { place: self, managed, unmanaged, members });
         }
         let kubeconfig = self.kubeconfig.as_ref().map(|_| "--kubeconfig");
@@ -144,7 +164,7 @@ impl ConnectOptions {
         let local = self
             .data_dirs
             .iter()
-            .map(|dir| member(dir.display().to_string(), Route::Socket(dir.join("admin.sock"))));
+            .map(|dir| member(dir.display().to_string(), Route::Socket(self.socket(dir))));
         let remote = self.hosts.iter().map(|host| member(host.clone(), Route::Host(tls.clone())));
         Ok(Target { place: self, managed: None, unmanaged: None, members: local.chain(remote).collect() })
     }

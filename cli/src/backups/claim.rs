@@ -108,7 +108,10 @@ async fn models(cluster: &Cluster, place: &ConnectOptions, name: &str) -> Result
 
 /// With SELinux, a second pod would lock a member out of its volume.
 pub fn expect_no_member(name: &str, claim: &Value) -> Result<()> {
-    if safety::is_member_claim(|key| claim["metadata"]["labels"][key].as_str()) {
+    let label = |key: &str| claim["metadata"]["labels"][key].as_str();
+    // With `ensemble.dropIn`, the claims have only the labels of Bitnami's chart.
+    let is_drop_in = name.starts_with("data-") && label("app.kubernetes.io/component") == Some("zookeeper");
+    if is_drop_in || safety::is_member_claim(label) {
         return Err(
             Exit::Usage.because(format!("{name} is the claim of a member: name the claim with the backups"))
         );

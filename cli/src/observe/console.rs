@@ -41,7 +41,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
         members.iter().max_by_key(|(member, summary)| (member.has_socket(), leads(summary), summary.serving));
     let (member, _) =
         best.ok_or_else(|| Exit::NotFound.because("no member with this name answers: see zke status"))?;
-    let Route::Pod(cluster) = &member.route else {
+    let Route::Pod(cluster, _) = &member.route else {
         let port = asked.port.unwrap_or(HTTP_PORT);
         let host = member.name.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
         if member.has_socket() || host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())

@@ -118,7 +118,7 @@ impl Bundle {
             "summary.yaml",
             member.summary().await.and_then(|summary| Format::Yaml.render(&summary, String::new)),
         );
-        let Route::Pod(cluster) = &member.route else {
+        let Route::Pod(cluster, _) = &member.route else {
             add("mntr.txt", member.send_word("mntr").await.map(|text| redact::metrics(&text)));
             return add("conf.txt", member.send_word("conf").await);
         };

@@ -5,6 +5,7 @@
 mod overview;
 #[cfg(test)]
 mod released;
+mod rollout;
 #[cfg(test)]
 mod tests;
 
@@ -46,7 +47,11 @@ pub async fn collect(target: &Target<'_>) -> Overview {
     let name = name.or_else(|| target.unmanaged.as_ref().map(|one| one.full_name()));
     let reported =
         managed.map(|one| KubernetesStatus { status: &one.status, is_current: is_observed(&one.object) });
-    compose(name, &answers, reported, Timestamp::now())
+    let mut overview = compose(name, &answers, reported, Timestamp::now());
+    if let Some(ensemble) = &target.unmanaged {
+        overview.note = rollout::advice(&ensemble.set, &ensemble.running_pods().await.unwrap_or_default());
+    }
+    overview
 }
 
 fn compose(

@@ -1,6 +1,6 @@
 //! `backup`.
 
-mod by_pod;
+pub(super) mod by_pod;
 
 use std::path::Path;
 
@@ -60,11 +60,14 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             location.ok_or_else(|| Exit::Usage.because("name a PersistentVolumeClaim or a URL with --to"))?;
         let destination = asked.bucket.destination(&to)?;
         expect_secrets(target, asked, service, &ensemble.cluster, &destination).await?;
-        let (report, folder) = by_pod::run(target, ensemble, destination, &name(&ensemble.name)).await?;
-        return show(&report, &folder, format);
+        let destination = serde_json::from_value(destination)?;
+        let report =
+            by_pod::run(target, ensemble, &destination, &[&format!("--name={}", name(&ensemble.name))])
+                .await?;
+        return show(&report, &destination.address(), format);
     }
     let Some(managed) = &target.managed else {
-        let socket = data_dir(target.place)?.join("admin.sock");
+        let socket = target.place.socket(data_dir(target.place)?);
         let Some((to, Address::Direct(location))) = asked.to.as_ref().zip(location) else {
             return Err(Exit::Usage.because("name the directory or the URL for the archive with --to"));
         };
@@ -127,7 +130,11 @@ async fn expect_secrets(
     let files: &[&str] =
         if service.is_some() { &["store-ca-file", "backup-key-file"] } else { &["backup-key-file"] };
     ignored::warn(target.place, files, "a Job reads only Secrets: see --ca-secret and --encryption-secret");
-    for secret in asked.bucket.settings.secrets() {
+    expect_secrets_exist(cluster, &asked.bucket).await
+}
+
+pub(super) async fn expect_secrets_exist(cluster: &Cluster, bucket: &BucketOptions) -> Result<()> {
+    for secret in bucket.settings.secrets() {
         match cluster.expect_exists("", "Secret", secret).await {
             Err(error) if Exit::of(&error) == Exit::NotFound => return Err(error),
             _ => {}

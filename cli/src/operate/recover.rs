@@ -1,4 +1,6 @@
-//! `recover --dry-run`. It changes nothing: accepting the data loss is a separate step.
+//! `recover`. It changes only an ensemble of the chart without the operator. For others, it prints the step that does.
+
+mod by_pod;
 
 use std::cmp::Reverse;
 
@@ -21,15 +23,21 @@ const WARNING: &str = "Nothing was changed. A recovery ends all sessions, and lo
 pub struct Recover {
     #[command(flatten)]
     pub named: EnsembleName,
-    /// Change nothing. Required: this command only prints how to start the recovery
-    #[arg(long, required = true)]
+    /// Change nothing, and print how to start the recovery
+    #[arg(long, required_unless_present = "accept_data_loss")]
     dry_run: bool,
+    /// For the chart without the operator: recover, and lose all sessions and the writes that no remaining volume has
+    #[arg(long, conflicts_with = "dry_run")]
+    accept_data_loss: bool,
     /// Outside Kubernetes: the dataLogDir of the stopped server in --data-dir, if it has one
     #[arg(long, value_name = "DIR")]
     log_dir: Vec<String>,
 }
 
 pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result<()> {
+    if asked.accept_data_loss && target.unmanaged.is_none() {
+        return Err(Exit::Usage.because("--accept-data-loss is for the chart without the operator: --dry-run prints the step for this ensemble"));
+    }
     let answers = target.survey().await;
     let is_available = match &target.managed {
         Some(managed) if answers.iter().all(|(_, answer)| answer.is_err()) => {
@@ -44,7 +52,9 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
             "No recovery is needed: the ensemble has a majority and serves clients.",
         );
     }
-    target.refuse_unmanaged("see docs/tasks/subchart.md#import-restore-or-recover")?;
+    if let Some(ensemble) = &target.unmanaged {
+        return by_pod::run(target, ensemble, asked, format).await;
+    }
     if let Some(managed) = &target.managed {
         return by_operator(managed, format);
     }

@@ -1,5 +1,6 @@
 //! `restore`: its arguments, and the choice between a new ensemble, a restore in place, and a subtree.
 
+mod by_pod;
 mod in_place;
 mod latest;
 mod needs;
@@ -136,7 +137,7 @@ pub async fn run(place: &ConnectOptions, mut asked: Restore, format: Format) -> 
         return subtree::run(&place.find(None).await?, asked, path, format).await;
     }
     if asked.whole.in_place {
-        return in_place::run(&place.find(None).await?, asked, format).await;
+        return in_place::run(&place.find_to_repair(None).await?, asked, format).await;
     }
     let mistake = match (&asked.new.to, place.is_kubernetes()) {
         _ if place.ensemble.is_some() => {

@@ -27,7 +27,7 @@ use zke_net::file_name::shown;
 use super::{ConnectOptions, credential_plugin, proxy, within};
 use crate::exit::Exit;
 
-const FIELD_MANAGER: &str = "zke";
+pub const FIELD_MANAGER: &str = "zke";
 /// The number of lines from the end of a log that a report contains.
 const LOG_LINES: i64 = 5_000;
 

@@ -19,7 +19,7 @@ use zke_storage::disk::links;
 
 use super::cluster::Cluster;
 use super::login::Tls;
-use super::{CLIENT_PORT, HTTP_PORT, SECURE_CLIENT_PORT, within, words};
+use super::{CLIENT_PORT, HTTP_PORT, within, words};
 use crate::exit::Exit;
 
 /// Maximum size of an answer: enough for a list of 400,000 sessions.
@@ -36,7 +36,8 @@ pub struct Member {
 }
 
 pub enum Route {
-    Pod(Cluster),
+    /// The number is the port for TLS.
+    Pod(Cluster, u16),
     Host(Option<Tls>),
     Socket(PathBuf),
 }
@@ -67,7 +68,9 @@ impl Member {
 
     async fn ask<T: DeserializeOwned>(&self, question: InsightQuery) -> Result<T> {
         let answer = match &self.route {
-            Route::Pod(cluster) => self.fetch(cluster, &format!("{HTTP_PREFIX}{}", question.word())).await?,
+            Route::Pod(cluster, _) => {
+                self.fetch(cluster, &format!("{HTTP_PREFIX}{}", question.word())).await?
+            }
             Route::Host(_) => self.send_word(question.word()).await?,
             Route::Socket(_) => {
                 let request = InspectRequest { question: question.word().to_owned() };
@@ -82,7 +85,9 @@ impl Member {
     pub async fn follow(&self, request: &FollowRequest) -> Result<FollowAnswer> {
         let json = serde_json::to_string(request)?;
         let answer = match &self.route {
-            Route::Pod(cluster) => self.http(cluster, &format!("POST {}", follow::HTTP_PATH), &json).await?,
+            Route::Pod(cluster, _) => {
+                self.http(cluster, &format!("POST {}", follow::HTTP_PATH), &json).await?
+            }
             _ => self.admin(async |admin| admin.follow(FollowMessage { json }).await).await?.json,
         };
         serde_json::from_str(&answer).map_err(|_| Exit::Unavailable.because("the answer is incomplete"))
@@ -129,10 +134,10 @@ impl Member {
             Route::Socket(_) => Box::pin(self.summary()).await?.client_address.ok_or_else(|| {
                 Exit::Unavailable.because("this zkd has not opened its port for clients: see zke status")
             })?,
-            Route::Pod(_) | Route::Host(_) => self.name.clone(),
+            Route::Pod(..) | Route::Host(_) => self.name.clone(),
         };
-        let stream: Box<dyn Stream> = if let Route::Pod(cluster) = &self.route {
-            Box::new(cluster.forward(&self.name, tls.map_or(CLIENT_PORT, |_| SECURE_CLIENT_PORT)).await?)
+        let stream: Box<dyn Stream> = if let Route::Pod(cluster, secure_port) = &self.route {
+            Box::new(cluster.forward(&self.name, tls.map_or(CLIENT_PORT, |_| *secure_port)).await?)
         } else {
             let tcp = TcpStream::connect(&address).await.map_err(|error| Exit::Unavailable.wrap(error))?;
             tcp.set_nodelay(true)?;

@@ -15,6 +15,8 @@ use crate::output;
 
 /// Time limit for the start of the pod. It is enough to wait for a backup, attach a volume and pull an image.
 const START_LIMIT: Duration = Duration::from_secs(300);
+/// The time after which the next pod is tried, if one cannot be scheduled.
+const SCHEDULING_LIMIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(500);
 
 /// The path of a claim with archives in the pod.
@@ -74,25 +76,42 @@ pub fn manifest(
 
 /// `doing` describes the work to the user.
 pub async fn run(cluster: &Cluster, pod: &DynamicObject, doing: &str, advice: Advice) -> Result<Ended> {
-    let name = pod.metadata.name.as_deref().unwrap_or_default();
-    let ended = interruptible(follow(cluster, name, pod, doing, advice)).await;
-    if let Err(error) = cluster.delete::<Pod>(name).await
-        && !matches!(Exit::of(&error), Exit::NotFound | Exit::Denied if ended.is_err())
-    {
-        output::warn(&sentence(&error));
-    }
-    ended
+    Ok(run_any(cluster, std::slice::from_ref(pod), doing, advice).await?.1)
 }
 
-/// Creates the pod, and waits until it has succeeded.
-async fn follow(
+/// Runs the first of the pods that can be scheduled, and returns its position. They are tried in turn until the time limit.
+pub async fn run_any(
     cluster: &Cluster,
-    name: &str,
-    pod: &DynamicObject,
+    pods: &[DynamicObject],
     doing: &str,
     advice: Advice,
-) -> Result<Ended> {
-    let (begun, _bar) = (Instant::now(), output::progress(doing, None));
+) -> Result<(usize, Ended)> {
+    let begun = Instant::now();
+    for (position, pod) in pods.iter().enumerate().cycle() {
+        let name = pod.metadata.name.as_deref().unwrap_or_default();
+        let ended = interruptible(follow(cluster, pod, (begun, pods.len() > 1), doing, advice)).await;
+        if let Err(error) = cluster.delete::<Pod>(name).await
+            && !matches!(Exit::of(&error), Exit::NotFound | Exit::Denied if ended.is_err())
+        {
+            output::warn(&sentence(&error));
+        }
+        if let Some(ended) = ended? {
+            return Ok((position, ended));
+        }
+    }
+    Err(Exit::NotFound.because("no member has a claim: see kubectl get pods,pvc"))
+}
+
+/// Creates the pod, and waits until it has succeeded. Returns `None` if it cannot be scheduled, and there are others.
+async fn follow(
+    cluster: &Cluster,
+    pod: &DynamicObject,
+    (begun, has_others): (Instant, bool),
+    doing: &str,
+    advice: Advice,
+) -> Result<Option<Ended>> {
+    let name = pod.metadata.name.as_deref().unwrap_or_default();
+    let (tried, _bar) = (Instant::now(), output::progress(doing, None));
     while let Err(error) = cluster.create::<Pod>(pod).await {
         // A Job may hold the last room in a quota.
         if !sentence(&error).contains("exceeded quota") || begun.elapsed() > START_LIMIT {
@@ -109,7 +128,7 @@ async fn follow(
             causes.iter().find_map(|it| it["message"].as_str().or(it["reason"].as_str())).unwrap_or_default();
         match (status["phase"].as_str(), state["waiting"]["reason"].as_str()) {
             (Some("Succeeded"), _) => {
-                return Ok(Ended { log: cluster.job_log(&pod).await?, message: cause.to_owned() });
+                return Ok(Some(Ended { log: cluster.job_log(&pod).await?, message: cause.to_owned() }));
             }
             (Some("Failed"), _) => return Err(failure(cause, advice)),
             (_, Some("ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName")) => {
@@ -118,6 +137,15 @@ async fn follow(
             (Some("Pending"), _) if begun.elapsed() > START_LIMIT => {
                 return Err(Exit::TimedOut
                     .because(format!("pod {name} did not start within {START_LIMIT:?}: {cause}")));
+            }
+            _ if has_others
+                && status["conditions"][0]["reason"] == "Unschedulable"
+                && tried.elapsed() > SCHEDULING_LIMIT =>
+            {
+                output::warn(&format!(
+                    "trying another member, because the pod for {doing} cannot be scheduled: {cause}"
+                ));
+                return Ok(None);
             }
             _ => sleep(POLL).await,
         }

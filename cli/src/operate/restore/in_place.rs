@@ -8,16 +8,18 @@ use zke_api::ZkRestore;
 use zke_report::RESTART_ADVICE;
 
 use super::request::Request;
-use super::{Origin, Restore, print_manifest};
+use super::{Origin, Restore, by_pod, print_manifest};
 use crate::exit::Exit;
 use crate::operate::backup::warn_of_less_protection;
 use crate::operate::{done, stored};
 use crate::output::{self, Format};
 use crate::reach::Target;
-use crate::reach::cluster::Managed;
+use crate::reach::cluster::Cluster;
 
 pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result<()> {
-    target.refuse_unmanaged("see docs/tasks/subchart.md#import-restore-or-recover")?;
+    if let Some(ensemble) = &target.unmanaged {
+        return by_pod::in_place(target, ensemble, asked, format).await;
+    }
     let managed = target.managed.as_ref().ok_or_else(|| {
         Exit::Usage.because(
             "--in-place needs the operator: use --path, or see docs/tasks/restore.md#without-the-operator",
@@ -34,7 +36,7 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
         return print_manifest(&managed.manifest::<ZkRestore>(&request.name, request.spec), format);
     }
     if !asked.whole.yes {
-        confirm(managed, asked)?;
+        confirm(&managed.cluster, &managed.name, asked)?;
     }
     request.create().await?;
     if asked.wait.no_wait {
@@ -116,7 +118,7 @@ pub fn spec(asked: &Restore, origin: &Origin) -> Result<Value> {
     Ok(spec)
 }
 
-fn confirm(Managed { name, cluster, .. }: &Managed, asked: &Restore) -> Result<()> {
+pub fn confirm(cluster: &Cluster, name: &str, asked: &Restore) -> Result<()> {
     let safety = match asked.whole.accept_data_loss {
         _ if asked.whole.skip_safety_backup => "The present data is not backed up, and is lost.",
         true => "If the ensemble has no majority, its present data is lost.",

@@ -88,6 +88,11 @@ async fn find(place: &ConnectOptions, asked: &Restore) -> Result<(Destination, O
     if let Some((address, name)) = address.as_ref().zip(asked.new.to.as_ref()) {
         return Ok((Destination::named(address, &asked.bucket)?, own(name)));
     }
+    if asked.new.to.is_none()
+        && let Some(ensemble) = place.find_to_repair(None).await?.unmanaged
+    {
+        return Ok((Destination::named(&address.ok_or_else(unknown)?, &asked.bucket)?, own(&ensemble.name)));
+    }
     let original = asked.new.to.as_ref().and(asked.of.as_ref()).and_then(|of| Some(of.split_once('/')?.1));
     let managed = match cluster.find(place.ensemble.as_deref().or(original)).await {
         Err(error) if asked.new.to.is_some() && matches!(Exit::of(&error), Exit::NotFound | Exit::Usage) => {

@@ -1,12 +1,12 @@
-//! `restore --path`: through a ZkRestore in Kubernetes, and through the admin socket elsewhere.
+//! `restore --path`: through a ZkRestore under the operator, and through the admin socket elsewhere.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use zke_api::{RESTORE_LABEL, RestoredSubtree};
 
-use super::Restore;
 use super::request::{Request, fresh_name};
+use super::{Restore, by_pod};
 use crate::exit::{interruptible, sentence};
 use crate::operate::{data_dir, differing_paths, is_listed_path, stored};
 use crate::output::{self, Format, PLAIN, counted, paint};
@@ -14,17 +14,19 @@ use crate::reach::Target;
 use crate::reach::cluster::Cluster;
 
 pub async fn run(target: &Target<'_>, asked: &Restore, path: &str, format: Format) -> Result<()> {
-    target.refuse_unmanaged("see docs/tasks/subchart.md#import-restore-or-recover")?;
     let Some(managed) = &target.managed else {
-        let (socket, token) = (data_dir(target.place)?.join("admin.sock"), fresh_name("restore"));
+        let token = fresh_name("restore");
         let switches =
             [asked.subtree.overwrite.then_some("--overwrite"), asked.dry_run.then_some("--dry-run")];
-        let (report, _) = asked
-            .by_zkd(target.place, |zkd| {
-                zkd.args(["--path", path, "--token", &token, "--socket"]).arg(socket);
-                zkd.args(switches.into_iter().flatten())
-            })
-            .await?;
+        let options: Vec<_> =
+            ["--path", path, "--token", &token].into_iter().chain(switches.into_iter().flatten()).collect();
+        let report = match &target.unmanaged {
+            Some(ensemble) => json!(by_pod::subtree(target, ensemble, asked, &options).await?),
+            None => {
+                let socket = target.place.socket(data_dir(target.place)?);
+                asked.by_zkd(target.place, |zkd| zkd.args(options).arg("--socket").arg(socket)).await?.0
+            }
+        };
         return print(&token, &subtree_of(report)?, asked, format);
     };
     let origin = asked.origin(target.place, &managed.cluster).await?;

@@ -1,0 +1,50 @@
+//! Finds the pods of the chart that Kubernetes does not repair by itself. Pure.
+
+use serde_json::Value;
+
+use crate::reach::cluster::name_of;
+use crate::reach::unmanaged::named;
+
+/// Returns the advice for a StatefulSet without the operator.
+pub fn advice(set: &Value, pods: &[Value]) -> Option<String> {
+    let is_stuck = |pod: &&Value| {
+        pod["metadata"]["labels"]["controller-revision-hash"] != set["status"]["updateRevision"]
+            && pod["metadata"]["deletionTimestamp"].is_null()
+            && !pod["status"]["conditions"]
+                .as_array()
+                .is_some_and(|all| all.iter().any(|it| it["type"] == "Ready" && it["status"] == "True"))
+    };
+    let stuck: Vec<_> = pods.iter().filter(is_stuck).map(name_of).collect();
+    if !stuck.is_empty() {
+        let namespace = set["metadata"]["namespace"].as_str().unwrap_or_default();
+        return Some(format!(
+            "pods with earlier values are not ready. If the update does not reach them, run: kubectl --namespace {namespace} delete pod {}",
+            stuck.join(" ")
+        ));
+    }
+    let has_proxy = |pod: &Value| {
+        ["containers", "initContainers"]
+            .iter()
+            .any(|list| !named(&pod["spec"][list], "linkerd-proxy").is_null())
+    };
+    pods.iter().any(has_proxy).then(|| "Linkerd has injected its proxy, so the NetworkPolicy blocks clients in the mesh: add linkerd.io/inject: disabled to podAnnotations".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_outdated_pods_that_are_not_ready_are_named() {
+        let set = json!({"metadata": {"namespace": "n"}, "status": {"updateRevision": "new"}});
+        let mut pods = [("zk-0", "old", "False"), ("zk-1", "old", "True"), ("zk-2", "new", "False")].map(|(name, revision, ready)| {
+            json!({"metadata": {"name": name, "labels": {"controller-revision-hash": revision}}, "status": {"conditions": [{"type": "Ready", "status": ready}]}})
+        });
+        assert!(advice(&set, &pods).unwrap().ends_with("kubectl --namespace n delete pod zk-0"));
+        assert_eq!(advice(&set, &pods[1..]), None);
+        pods[1]["spec"] = json!({"initContainers": [{"name": "linkerd-proxy"}]});
+        assert!(advice(&set, &pods[1..]).unwrap().contains("linkerd.io/inject"));
+    }
+}

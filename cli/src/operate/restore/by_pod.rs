@@ -1,0 +1,196 @@
+//! `restore --in-place` and `restore --path` in Kubernetes without the operator.
+
+use anyhow::{Context as _, Result};
+use serde_json::{Value, from_value, json};
+use zke_api::{Destination, Quantity};
+use zke_backups::is_archive;
+use zke_report::{RESTART_ADVICE, Report};
+
+use super::Restore;
+use super::in_place::confirm;
+use super::request::fresh_name;
+use crate::backups::address::Address;
+use crate::exit::Exit;
+use crate::operate::volumes::{self, POD, REPORT};
+use crate::operate::{backup, done, ignored};
+use crate::output::{self, Format};
+use crate::reach::Target;
+use crate::reach::cluster::name_of;
+use crate::reach::temporary_pod::MOUNT;
+use crate::reach::unmanaged::Unmanaged;
+use crate::reach::unmanaged::volumes::{SOCKET, Task, Use, Volume};
+
+/// An archive, as a pod reads it.
+struct Source {
+    file: String,
+    destination: Destination,
+}
+
+impl Source {
+    async fn of(target: &Target<'_>, ensemble: &Unmanaged, asked: &Restore) -> Result<Self> {
+        if asked.until.is_some() {
+            target.refuse_unmanaged("remove --until, and name a backup or use --latest")?;
+        }
+        if !is_archive(asked.backup()) {
+            return Err(Exit::Usage.because(format!(
+                "{} is not an archive: add --latest, or name one of the URLs that zke backups lists",
+                asked.backup()
+            )));
+        }
+        ignored::warn(target.place, &["no-wait"], "without the operator, this command does the work itself");
+        let address: Address = asked.backup().parse()?;
+        asked.bucket.source(&address, None)?;
+        backup::expect_secrets_exist(&ensemble.cluster, &asked.bucket).await?;
+        let file = match &address {
+            Address::Claim(file) => format!("{MOUNT}/{}", file.path),
+            Address::Direct(url) => url.to_string(),
+        };
+        Ok(Self { file, destination: from_value(asked.bucket.destination(&address.destination())?)? })
+    }
+
+    fn task(
+        &self,
+        command: &str,
+        asked: &Restore,
+        options: impl IntoIterator<Item = String>,
+        uses: Use,
+    ) -> Task<'_> {
+        let sha256 = asked.sha256.as_ref().map(|sha256| format!("--sha256={sha256}"));
+        let arguments = [command, REPORT, &self.file]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(sha256)
+            .chain(options)
+            .collect();
+        Task { name: POD, arguments, uses, archives: Some(&self.destination) }
+    }
+}
+
+/// `options` are those of `zkd restore` for a subtree.
+pub async fn subtree(
+    target: &Target<'_>,
+    ensemble: &Unmanaged,
+    asked: &Restore,
+    options: &[&str],
+) -> Result<Report> {
+    let source = Source::of(target, ensemble, asked).await?;
+    let options = options.iter().chain(&["--socket", SOCKET]).map(|text| (*text).to_owned());
+    volumes::at_a_member(
+        target,
+        ensemble,
+        &source.task("restore", asked, options, Use::Socket),
+        "restoring the subtree",
+    )
+    .await
+}
+
+pub async fn in_place(
+    target: &Target<'_>,
+    ensemble: &Unmanaged,
+    asked: &Restore,
+    format: Format,
+) -> Result<()> {
+    let (source, all) = (Source::of(target, ensemble, asked).await?, ensemble.volumes().await?);
+    let answers =
+        target.survey().await.into_iter().filter_map(|(member, answer)| Some((member, answer.ok()?)));
+    let answers: Vec<_> = answers.collect();
+    let serves = answers.iter().any(|(_, summary)| summary.serving);
+    let is_accepted =
+        asked.whole.skip_safety_backup || asked.whole.accept_data_loss || ensemble.stopped_for().is_some();
+    if !(serves || is_accepted || asked.dry_run) {
+        return Err(Exit::Unavailable.because("no member serves, so no safety backup can be made: see zke recover --dry-run, or add --accept-data-loss"));
+    }
+    let (first, sha256) = verify(ensemble, &all, &source, asked).await.context("nothing was changed")?;
+    // A running member of this version proves that its volume can be reached, and that its image has the steps.
+    let is_proven = |volume: &Volume| {
+        answers.iter().any(|(member, summary)| {
+            member.name == volume.member && summary.version == env!("CARGO_PKG_VERSION")
+        })
+    };
+    for volume in all.iter().filter(|volume| volume.may_have_data() && !is_proven(volume)) {
+        volumes::read(ensemble, volume, "reach").await?;
+    }
+    if asked.dry_run {
+        return done(
+            format,
+            json!({"name": ensemble.name, "finished": false}),
+            &format!("{} can be restored. Nothing was changed.", asked.data()),
+        );
+    }
+    if !asked.whole.yes {
+        confirm(&ensemble.cluster, &ensemble.name, asked)?;
+    }
+    let mut safety = None;
+    if serves && !asked.whole.skip_safety_backup {
+        safety = Some(back_up(target, ensemble, &source, asked).await.context("nothing was changed, because the safety backup has failed: see --safety-backup-to and --skip-safety-backup")?);
+    }
+    let term = answers.iter().map(|(_, summary)| summary.term).max().unwrap_or_default();
+    let rest = [
+        "restore",
+        &source.file,
+        "--sha256",
+        &sha256,
+        "--myid",
+        &first.ordinal.to_string(),
+        "--epoch-above",
+        &term.to_string(),
+    ];
+    let fill =
+        Task { archives: Some(&source.destination), ..volumes::task(&first, "in-place", &rest, Use::Write) };
+    let id = volumes::replace(target, ensemble, "restore", (&first, &fill), asked.wait.timeout).await?;
+    let advice = safety.as_ref().map_or("This command has made no safety backup.".to_owned(), |archive| {
+        format!("To get the previous data back, restore {archive}")
+    });
+    let result = json!({"name": ensemble.name, "finished": true, "ensembleID": id, "safetyBackup": safety});
+    done(
+        format,
+        result,
+        &format!("{} serves the data of {}\n{RESTART_ADVICE}.\n{advice}", ensemble.name, asked.data()),
+    )
+}
+
+/// Reads the archive beside a voter, and compares it with the limits of the members. Returns that voter's volume, and the checksum.
+async fn verify(
+    ensemble: &Unmanaged,
+    all: &[Volume],
+    source: &Source,
+    asked: &Restore,
+) -> Result<(Volume, String)> {
+    let bytes = |amount: &Value| Quantity(amount.as_str()?.to_owned()).as_u64();
+    let limit = bytes(&ensemble.server()["resources"]["limits"]["memory"])
+        .map(|limit| format!("--memory-limit={limit}"));
+    let task = source.task("verify", asked, limit, Use::Place);
+    let voters: Vec<_> = all.iter().filter(|volume| volume.ordinal < ensemble.voters()).cloned().collect();
+    let (first, report) = volumes::on_any(ensemble, voters.clone(), &task, "verifying the archive").await?;
+    let needed = report.volume_bytes_min.unwrap_or_default();
+    if let Some(small) = voters
+        .iter()
+        .find(|it| bytes(&it.claim["status"]["capacity"]["storage"]).is_some_and(|size| size < needed))
+    {
+        return Err(Exit::Failed.because(format!(
+            "the tree needs volumes of {}: enlarge the claim {}",
+            output::bytes(needed),
+            name_of(&small.claim)
+        )));
+    }
+    Ok((first, report.artifact.context("zkd has reported no archive")?.sha256))
+}
+
+/// Makes the safety backup, and returns its address.
+async fn back_up(
+    target: &Target<'_>,
+    ensemble: &Unmanaged,
+    source: &Source,
+    asked: &Restore,
+) -> Result<String> {
+    let destination = match &asked.whole.safety_backup_to {
+        Some(to) => from_value(asked.bucket.destination(&to.parse()?)?)?,
+        None => source.destination.clone(),
+    };
+    let options = ["--purpose=safety", "--name", &fresh_name("safety")];
+    let report = backup::by_pod::run(target, ensemble, &destination, &options).await?;
+    let path = report.artifact.context("zkd has reported no archive")?.path;
+    let archive = destination.address().parse::<Address>()?.join(&path).to_string();
+    output::note(&format!("the safety backup is {archive}"));
+    Ok(archive)
+}

@@ -1,0 +1,182 @@
+//! Runs `zkd` on the volumes of the chart without the operator, and replaces their data.
+//!
+//! A replacement stops all members, gives one volume the new data, and only then marks the others as empty. So no start in
+//! between serves an empty tree. An annotation records the interrupted command, and each step can be repeated.
+
+use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use serde_json::{Value, json};
+use zke_api::Destination;
+use zke_report::Report;
+
+use super::{until, with_all_paths};
+use crate::backups::claim::expect_no_member;
+use crate::exit::{Exit, interruptible};
+use crate::output;
+use crate::reach::cluster::{Effect, FIELD_MANAGER, name_of};
+use crate::reach::temporary_pod::{self, Fault};
+use crate::reach::unmanaged::volumes::{Task, Use, Volume};
+use crate::reach::unmanaged::{STOPPED_FOR, Unmanaged, items};
+use crate::reach::{Target, leads};
+
+pub const REPORT: &str = "--report=/dev/termination-log";
+/// The name of the pods of a restore or a recovery.
+pub const POD: &str = "zke-restore";
+
+/// Runs a task beside a member that serves, preferably a follower.
+pub async fn at_a_member(
+    target: &Target<'_>,
+    ensemble: &Unmanaged,
+    task: &Task<'_>,
+    doing: &str,
+) -> Result<Report> {
+    let (mut volumes, answers) = (ensemble.volumes().await?, target.reachable().await?);
+    let serving = |volume: &Volume| {
+        answers.iter().find(|(member, summary)| member.name == volume.member && summary.serving)
+    };
+    volumes.retain(|volume| serving(volume).is_some());
+    volumes.sort_by_key(|volume| serving(volume).map(|(_, summary)| leads(summary)));
+    if volumes.is_empty() {
+        return Err(Exit::Unavailable.because("no member serves clients: see zke status"));
+    }
+    Ok(on_any(ensemble, volumes, task, doing).await?.1)
+}
+
+/// Runs a task on the first volume whose pod can be scheduled. A claim with archives may be usable in only one zone.
+pub async fn on_any(
+    ensemble: &Unmanaged,
+    mut volumes: Vec<Volume>,
+    task: &Task<'_>,
+    doing: &str,
+) -> Result<(Volume, Report)> {
+    if let Some(name) = task.archives.and_then(Destination::claim) {
+        let claim = ensemble.cluster.get::<PersistentVolumeClaim>(name).await?;
+        expect_no_member(name, &claim)?;
+        let node = &claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"];
+        volumes.sort_by_key(|volume| volume.pod["spec"]["nodeName"] != *node);
+    }
+    let pods =
+        volumes.iter().map(|volume| volume.pod_for(&ensemble.set, task)).collect::<Result<Vec<_>>>()?;
+    let advice = |fault: Fault<'_>| match fault {
+        Fault::Command(message) if message.contains("Usage:") => {
+            "\nUpgrade the release to the version of zke first"
+        }
+        _ => "",
+    };
+    let ended = temporary_pod::run_any(&ensemble.cluster, &pods, doing, advice).await;
+    let (chosen, ended) = ended.with_context(|| format!("the pod for {doing} has failed"))?;
+    let report = Report::parse(&ended.message).context("zkd has reported no result")?;
+    Ok((volumes.swap_remove(chosen), with_all_paths(report, &ended.log, &ended.log)))
+}
+
+/// Returns the task for `zkd COMMAND` on the directories of a volume. `rest` follows them.
+pub fn task<'a>(volume: &Volume, command: &str, rest: &[&str], uses: Use) -> Task<'a> {
+    let arguments = [command, REPORT].map(str::to_owned).into_iter().chain(volume.directories());
+    Task {
+        name: POD,
+        arguments: arguments.chain(rest.iter().map(|text| (*text).to_owned())).collect(),
+        uses,
+        archives: None,
+    }
+}
+
+/// Runs a step of `zkd in-place` that changes nothing.
+pub async fn read(ensemble: &Unmanaged, volume: &Volume, step: &str) -> Result<Report> {
+    let (claim, task) = (name_of(&volume.claim), task(volume, "in-place", &[step], Use::Read));
+    let read = on_any(ensemble, vec![volume.clone()], &task, &format!("reading {claim}")).await;
+    read.map(|(_, report)| report).with_context(|| {
+        format!("nothing was changed. If the volume of {0} is lost, run `kubectl delete pvc/{claim} pod/{0}` first", volume.member)
+    })
+}
+
+/// Replaces all data with that which the task `fill` leaves on the volume `first`. `command` is the one of `zke`. Returns
+/// the id of the new ensemble when all members serve.
+pub async fn replace(
+    target: &Target<'_>,
+    ensemble: &Unmanaged,
+    command: &str,
+    (first, fill): (&Volume, &Task<'_>),
+    limit: Duration,
+) -> Result<Option<String>> {
+    let unfinished = || format!("{} may be stopped: run this command again to finish", ensemble.name);
+    let mut volumes = interruptible(stop(ensemble, command, limit)).await.with_context(unfinished)?;
+    let filled = volumes.extract_if(.., |volume| volume.ordinal == first.ordinal).collect();
+    match on_any(ensemble, filled, fill, &format!("preparing {}", first.member)).await {
+        // No other volume was changed, so the members can continue with their data.
+        Err(error)
+            if ensemble.stopped_for().is_none()
+                && !matches!(Exit::of(&error), Exit::Interrupted | Exit::Unavailable) =>
+        {
+            start(ensemble).await.with_context(unfinished)?;
+            return Err(error.context("the members start again, because their data could not be replaced"));
+        }
+        filled => filled.with_context(unfinished)?,
+    };
+    for volume in volumes.into_iter().filter(Volume::may_have_data) {
+        let (empty, doing) =
+            (task(&volume, "in-place", &["empty"], Use::Write), format!("preparing {}", volume.member));
+        on_any(ensemble, vec![volume], &empty, &doing).await.with_context(unfinished)?;
+    }
+    start(ensemble).await.with_context(unfinished)?;
+    let poll = async || {
+        let answers = target.survey().await.into_iter().filter_map(|(_, answer)| answer.ok());
+        let serving: Vec<_> = answers.filter(|summary| summary.serving).collect();
+        Ok(match serving.len() == target.members.len() {
+            true => Break(serving.into_iter().find_map(|summary| summary.ensemble_id)),
+            false => Continue(format!(
+                "the data is replaced; {} of {} members serve",
+                serving.len(),
+                target.members.len()
+            )),
+        })
+    };
+    interruptible(until(&output::progress("starting", None), limit, poll)).await
+}
+
+/// Returns the volumes when no pod uses them.
+async fn stop(ensemble: &Unmanaged, command: &str, limit: Duration) -> Result<Vec<Volume>> {
+    let Unmanaged { cluster, name, .. } = ensemble;
+    let note = format!("{command}/{}", ensemble.replicas());
+    let patch = json!({"metadata": {"annotations": {STOPPED_FOR: note}}, "spec": {"replicas": 0}});
+    cluster.patch::<StatefulSet>(name, patch, Effect::Real).await?;
+    let claims: Vec<Value> =
+        ensemble.volumes().await?.iter().map(|volume| volume.claim["metadata"]["uid"].clone()).collect();
+    let poll = async || {
+        if cluster.get::<StatefulSet>(name).await?["spec"]["replicas"] != 0 {
+            return Err(Exit::Conflict.because(
+                "another program has started the members again: suspend the automatic sync of the release",
+            ));
+        }
+        // A command that was killed has left its pod behind.
+        let mut pods = cluster.list::<Pod>(&format!("app.kubernetes.io/name={POD}")).await?;
+        pods.retain(|pod| claims.contains(&pod["metadata"]["ownerReferences"][0]["uid"]));
+        for pod in &pods {
+            cluster.delete_existing::<Pod>(name_of(pod), Effect::Real).await?;
+        }
+        pods.extend(ensemble.running_pods().await?);
+        let names: Vec<_> = pods.iter().map(name_of).collect();
+        Ok(if names.is_empty() {
+            Break(ensemble.volumes().await?)
+        } else {
+            Continue(format!("waiting for the end of {}", names.join(", ")))
+        })
+    };
+    until(&output::progress("stopping", None), limit, poll).await
+}
+
+async fn start(ensemble: &Unmanaged) -> Result<()> {
+    let Unmanaged { cluster, name, .. } = ensemble;
+    cluster
+        .patch::<StatefulSet>(name, json!({"spec": {"replicas": ensemble.replicas()}}), Effect::Real)
+        .await?;
+    // If zke stayed the owner of that field, server-side apply would refuse the next change of replicaCount.
+    let set = cluster.get::<StatefulSet>(name).await?;
+    let owners: Vec<_> =
+        items(&set["metadata"]["managedFields"]).filter(|owner| owner["manager"] != FIELD_MANAGER).collect();
+    let patch = json!({"metadata": {"annotations": {STOPPED_FOR: null}, "managedFields": owners}});
+    cluster.patch::<StatefulSet>(name, patch, Effect::Real).await
+}
