@@ -62,7 +62,7 @@ jobs:
         done
     - name: Run the chart without the operator
       run: |
-        helm install shop "zke-$VERSION.tgz" --set ensemble.useOperator=false,replicaCount=3 --wait
+        helm install shop "zke-$VERSION.tgz" --set ensemble.dropIn=true,replicaCount=3 --wait
         zke -e shop-zookeeper set /hello chart
         test "$(zke -e shop-zookeeper get /hello)" = chart
     - name: Run the quick start

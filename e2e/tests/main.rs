@@ -2,6 +2,7 @@
 
 mod backup;
 mod certificates;
+mod chart_values;
 mod clickhouse;
 mod clients;
 mod dockerfile;

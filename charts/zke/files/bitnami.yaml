@@ -2,13 +2,14 @@
 
 # Values with an effect, by their parent. Others cause a warning if they are set and need action.
 used:
-  "": [ensemble, enabled, global, nameOverride, fullnameOverride, namespaceOverride, clusterDomain, commonLabels,
+  "": [enabled, global, nameOverride, fullnameOverride, namespaceOverride, clusterDomain, commonLabels,
     commonAnnotations, extraDeploy, replicaCount, logLevel, maxClientCnxns, fourlwCommandsWhitelist, tickTime,
     maxSessionTimeout, snapCount, configuration, config, jvmFlags, resources, podLabels, podAnnotations, securityContext,
     podSecurityContext, containerSecurityContext, automountServiceAccountToken, extraEnvVars, extraEnvVarsCM,
     extraEnvVarsSecret, extraVolumes, extraVolumeMounts, sidecars, initContainers, hostAliases, dnsPolicy, dnsConfig,
     podAntiAffinityPreset, nodeAffinityPreset, affinity, nodeSelector, tolerations, topologySpreadConstraints,
     priorityClassName, schedulerName, updateStrategy, syncLimit]
+  ensemble.: [dropIn, useOperator, name, spec]
   backup.: [enabled, schedule, keepLast, destination, spec]
   backup.log.: [enabled]
   backup.persistence.: [size, storageClass]
@@ -45,17 +46,18 @@ defaults:
 # Why a value has no effect.
 reasons:
   there is no JVM; set resources: [heapSize]
-  this chart has no presets; set resources: [resourcesPreset]
+  presets need ensemble.dropIn; set resources: [resourcesPreset]
   the members form an ensemble of their own, and never join other servers: [minServerId, zooServers]
   the image has no shell: [command, args, lifecycleHooks, diagnosticMode, image.debug]
   each member has one ReadWriteOnce volume for its log and its snapshots: [dataLogDir, persistence.dataLogDir,
     persistence.accessModes]
   fsGroup makes the volume writable: [volumePermissions]
-  pods have the ports 2181, 2281 (TLS) and 8080 (admin commands and metrics): [containerPorts, metrics.containerPort]
+  pods have the ports 2181, 8080 (admin commands and metrics), and for TLS 2281 under the operator and 3181 without it: [containerPorts, metrics.containerPort]
   write its lines into the value configuration: [existingConfigmap]
   the chart zke-operator has alerts; put your own into extraDeploy: [metrics.prometheusRule]
   use ensemble.spec.networkPolicy, or put a policy that also admits clients and metrics into extraDeploy: [networkPolicy.extraIngress, networkPolicy.extraEgress]
   use ensemble.spec.auth.requireAuthentication: [allowAnonymousLogin]
+  it is for use without the operator: [ensemble.voters, ensemble.allowOpenMemberPort]
   use replicaCount: [replicas]
   use persistence.size: [storage.size]
   use global.imagePullSecrets: [imagePullSecrets]
@@ -74,6 +76,12 @@ keys: [tickTime, minSessionTimeout, maxSessionTimeout, maxClientCnxns, maxCnxns,
 weakening: [skipACL, superUser, '\w+Provider[.]super', 'ssl[.]clientAuth=(none|want)',
   '(sessionRequireClientSASLAuth|enforce[.]auth[.]enabled|audit[.]enable)=(false|no)',
   'DigestAuthenticationProvider[.]enabled=(true|yes)']
+
+# Patterns for the settings KEY=VALUE that ask for security which the chart does not take from them. Without the operator,
+# they are refused.
+securing: ['(ZOO_CFG_)?(sslQuorum|quorum[._]auth[._]\w+|ssl[._](crl|ocsp|clientHostnameVerification))=(true|yes)',
+  '(ZOO_CFG_)?(secureClientPort|ssl[._](keyStore|trustStore)[._]location)=', 'java[.]security[.]auth[.]login[.]config=',
+  'ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_(CLIENT|QUORUM)_ENABLE)=(true|yes|1)']
 
 # The places of the -D options of a server. A later one overrides an earlier one.
 options: [JAVA_TOOL_OPTIONS, JDK_JAVA_OPTIONS, SERVER_JVMFLAGS, jvmFlags, JVMFLAGS, _JAVA_OPTIONS]

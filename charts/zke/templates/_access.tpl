@@ -18,8 +18,10 @@ auth: as with Bitnami's chart, clients without a password can connect. To refuse
     {{- $_ := set .spec.auth "usersInKey" (dict "names" $names "key" (empty $client.serverUsers | ternary "client-password" "server-password")) }}
   {{- end }}
   {{- $areGiven := or (.own.auth).usersSecretRef $client.existingSecret (and $client.clientPassword (or $client.serverPasswords (not $client.serverUsers))) }}
-  {{- /* Without a cluster, `lookup` does not even return an empty list. */}}
-  {{- if not (or $areGiven (lookup "v1" "Service" (include "zke.namespace" .root) "")) }}
+  {{- if not (or $areGiven (include "zke.seesCluster" .root)) }}
+    {{- if not (or .usesOperator (and $client.serverUsers $client.serverPasswords)) }}
+      {{- fail "cannot generate passwords under helm template and Argo CD, because each render would have others: set auth.client.existingSecret, or auth.client.clientPassword and serverPasswords" }}
+    {{- end }}
 auth: generated passwords change with each render, because helm template and Argo CD read no Secrets. Set auth.client.existingSecret, or auth.client.clientPassword and serverPasswords.
   {{- end }}
 {{- else if or (.values.auth.client).serverUsers (.values.auth.client).clientUser (.values.auth.client).existingSecret }}
@@ -27,12 +29,26 @@ The users of auth.client are ignored: set auth.client.enabled.
 {{- end }}
 {{- end }}
 
-{{- define "zke.spec.tls" -}}
-{{- if (.values.service.tls).client_enable }}{{ fail "service.tls is not supported: set tls.client.enabled instead" }}{{ end }}
-{{- $tls := (.values.tls).client }}
+{{/* Refuses a setting that is ignored, but asks for security. Arguments: the context, its source, its key, its value. */}}
+{{- define "zke.refuseLostSecurity" -}}
+{{- if and (not (first .).usesOperator) (regexMatch (join "|" (first .).table.securing | printf "(?i)^(%s)") (print (index . 2) "=" (last .))) }}
+  {{- fail (print (index . 1) ": " (index . 2) " would have no effect: remove it, and use the values auth.client and tls.client") }}
+{{- end }}
+{{- end }}
+
+{{/* Checks the values for TLS, and prints whether clients show a certificate. */}}
+{{- define "zke.clientAuth" -}}
+{{- if (.service.tls).client_enable }}{{ fail "service.tls is not supported: set tls.client.enabled instead" }}{{ end }}
+{{- $tls := (.tls).client }}
 {{- $auth := ($tls).auth | default "none" | toString | lower }}
+{{- if and ($tls).enabled (not (has $auth (list "none" "want" "need"))) }}{{ fail (print "tls.client.auth is " $tls.auth ": set it to none, want or need") }}{{ end }}
+{{- $auth }}
+{{- end }}
+
+{{- define "zke.spec.tls" -}}
+{{- $tls := (.values.tls).client }}
+{{- $auth := include "zke.clientAuth" .values }}
 {{- if ($tls).enabled }}
-  {{- if not (has $auth (list "none" "want" "need")) }}{{ fail (print "tls.client.auth is " $tls.auth ": set it to none, want or need") }}{{ end }}
   {{- $namespace := include "zke.namespace" .root }}
   {{- $client := dict "mode" (empty .values.service.disableBaseClientPort | ternary "Optional" "Required") }}
   {{- if $tls.existingSecret }}
@@ -75,12 +91,12 @@ tls.client.existingSecret, tls.client.auth and service.disableBaseClientPort are
   {{- $_ := set .spec "networkPolicy" (dict "clientFrom" $from) }}
   {{- if not (or .values.metrics.enabled ((.own.monitoring).podMonitor).enabled) }}{{ $_ := set .spec.networkPolicy "metricsFrom" $from }}{{ end }}
 {{- end }}
-{{- if eq (toString $policy.allowExternalEgress) "false" }}
+{{- if and .usesOperator (eq (toString $policy.allowExternalEgress) "false") }}
 networkPolicy.allowExternalEgress is ignored: the policy limits only incoming connections.
 {{- end }}
 {{- $headless := include "zke.headless" .root }}
 {{- $name := include "zke.ensemble" .root }}
-{{- if ne $headless (print $name "-headless") }}
+{{- if and (ne $headless (print $name "-headless")) (not .isDropIn) }}
 The Service {{ $headless }} works, but single members have new host names, such as {{ $name }}-0.{{ $name }}-headless.
 {{- end }}
 {{- if ne (.values.service.port | default 2181 | toString) "2181" }}

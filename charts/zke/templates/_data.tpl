@@ -74,7 +74,7 @@ whether the spec names a backup, the name of the first claim.
 {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (last .) | dig "metadata" "labels" $label "" }}
 {{- $runs := and $earlier (lookup "apps/v1" "StatefulSet" $namespace $earlier | dig "metadata" "labels" $label "") }}
 {{- if or $runs $claim (and $earlier (not (index . 1))) }}
-  {{- fail (print "the ensemble " (or $earlier $claim) " has its data without the operator: set ensemble.useOperator to false, or follow \"Move to the operator\" in docs/tasks/subchart.md: it needs a backup, a deleted StatefulSet, and a claimPrefix other than data") }}
+  {{- fail (print "the ensemble " (or $earlier $claim) " has its data without the operator: set ensemble.dropIn or ensemble.useOperator back, or follow \"Move to the operator\" in docs/tasks/chart-operations.md: it needs a backup, a deleted StatefulSet, and a claimPrefix other than data") }}
 {{- end }}
 {{- end }}
 

@@ -11,7 +11,7 @@
 {{- $asked := int64 $count }}
 {{- $live := dict }}
 {{- if not .usesOperator }}
-  {{- with lookup "apps/v1" "StatefulSet" (include "zke.namespace" .root) $name | dig "metadata" "annotations" "zkensemble.dev/members" "" }}
+  {{- with dig "metadata" "annotations" "zkensemble.dev/members" "" .set }}
     {{- $live = dict "spec" (dict "replicas" (int .)) }}
   {{- end }}
 {{- else if and (or $isUnset (not $asked)) (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
@@ -59,6 +59,10 @@ replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemb
 {{- end }}
 {{- if or (contains "zookeeper" (base (toString $image.repository))) (regexMatch "^(3[.]|latest$)" (toString $image.tag)) }}
 image is ignored, because it names ZooKeeper or the tag latest: set image.registry and image.repository to your copy of zkd, and remove image.tag. If zkd has such a tag, set ensemble.spec.image.tag.
+  {{- $registry := regexFind "^[^/]*[.:][^/]*/" (toString $image.repository) | trimSuffix "/" | default $image.registry | default "docker.io" }}
+  {{- if not (or .usesOperator (hasSuffix "docker.io" $registry) .values.global.imageRegistry (.own.image).repository (hasSuffix "zkd" (toString $image.repository))) }}
+The registry {{ $registry }} is replaced by ghcr.io. To keep it, copy the image zkensemble/zkd there, and set global.imageRegistry.
+  {{- end }}
   {{- $image = hasSuffix "zkd" (toString $image.repository) | ternary (pick $image "registry" "repository") dict }}
 {{- end }}
 {{- $repository := $image.repository | default "zkensemble/zkd" }}
@@ -86,7 +90,7 @@ image is ignored, because it names ZooKeeper or the tag latest: set image.regist
   {{- $class = .values.global.defaultStorageClass | default "" | toString | trimPrefix "-" }}
 {{- end }}
 {{- $storage := dict "size" ($persistence.size | default "8Gi") "storageClassName" $class "selector" $persistence.selector "claimMetadata" (pick $persistence "labels" "annotations") }}
-{{- if eq (toString $persistence.enabled) "false" }}
+{{- if and (eq (toString $persistence.enabled) "false") (not .isDropIn) }}
 persistence.enabled is false, but members need volumes: claims are created, and deleted with the release.
   {{- $_ := set $storage "retention" (dict "whenDeleted" "Delete" "whenScaled" "Delete") }}
 {{- end }}
@@ -100,7 +104,7 @@ persistence.enabled is false, but members need volumes: claims are created, and 
 {{- define "zke.hasEmptyClass" -}}
 {{- $namespace := include "zke.namespace" .root }}
 {{- if not .usesOperator }}
-{{- else if not (lookup "v1" "Service" $namespace "") }}
+{{- else if not (include "zke.seesCluster" .root) }}
   {{- if .root.Release.IsUpgrade }}true{{ end }}
 {{- else if .root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1" }}
   {{- $live := lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" $namespace (include "zke.ensemble" .root) }}
@@ -136,6 +140,7 @@ extraEnvVars: {{ .name }} is ignored, as by the servers of Bitnami's image: use 
     {{- $_ := set $settings $key (toString .value) }}
     {{- $inFile = append $inFile $key }}
   {{- else }}
+    {{- include "zke.refuseLostSecurity" (list $ "extraEnvVars" .name .value) }}
 extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spec.server.extraConfig.
   {{- end }}
 {{- end }}
@@ -154,6 +159,7 @@ extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spe
     {{- $name := $isFile | ternary $key (print "-Dzookeeper." $key) }}
     {{- if or (not $key) (regexMatch "^[#!]" $key) }}
     {{- else if not (and (has $key $.table.keys) $value) }}
+      {{- include "zke.refuseLostSecurity" (list $ $source $key $value) }}
 {{ $source }}: {{ $key }} is ignored.
     {{- else if and (not $isFile) (has $key $inFile) }}
 {{ $source }}: {{ $key }} is ignored, as in ZooKeeper: tls.client.auth and the variables ZOO_… have priority.

@@ -25,7 +25,19 @@
 {{- define "zke.usesOperator" -}}
 {{- $asked := (.Values.ensemble).useOperator }}
 {{- if not (has (toString $asked) (list "true" "false" "<nil>")) }}{{ fail "ensemble.useOperator must be true or false" }}{{ end }}
-{{- if ne (toString $asked) "false" }}true{{ end }}
+{{- if not (or (include "zke.isDropIn" .) (eq (toString $asked) "false")) }}true{{ end }}
+{{- end }}
+
+{{/* Prints "true" if the StatefulSet has the immutable fields of Bitnami's chart. */}}
+{{- define "zke.isDropIn" -}}
+{{- $asked := toString (.Values.ensemble).dropIn }}
+{{- if not (has $asked (list "true" "false" "<nil>")) }}{{ fail "ensemble.dropIn must be true or false" }}{{ end }}
+{{- if eq $asked "true" }}true{{ end }}
+{{- end }}
+
+{{/* Prints "true" unless `helm template` or Argo CD renders the chart. There, `lookup` does not even return an empty list. */}}
+{{- define "zke.seesCluster" -}}
+{{- if lookup "v1" "Service" (include "zke.namespace" .) "" }}true{{ end }}
 {{- end }}
 
 {{- define "zke.selector" -}}

@@ -68,7 +68,7 @@ extraEnvVars: {{ .name }} is ignored, because the chart cannot read its value: u
   {{- if eq (toString (.securityContext).runAsUser) "0" }}{{ $_ := set .securityContext "runAsNonRoot" false }}{{ end }}
 {{- end }}
 {{- include "zke.compact" $pod }}
-{{- include "zke.checkVolumes" $pod }}
+{{- include "zke.checkVolumes" (merge (dict "hasLog" (and .isDropIn $values.dataLogDir)) $pod) }}
 
 {{- $labels := merge dict $values.podLabels $values.commonLabels (dict "app.kubernetes.io/instance" .root.Release.Name "app.kubernetes.io/component" "zookeeper") }}
 {{- if .usesOperator }}
@@ -76,6 +76,8 @@ extraEnvVars: {{ .name }} is ignored, because the chart cannot read its value: u
 The label {{ $label }} is not set on pods: the operator needs its own value there.
     {{- $_ := unset $labels $label }}
   {{- end }}
+  {{- /* After a move to the operator, a rollback makes the Services select this label. */}}
+  {{- if and (.own.storage).claimPrefix (.own.bootstrap).restore }}{{ $_ := set $labels "zkensemble.dev/without-operator" (include "zke.ensemble" .root) }}{{ end }}
 {{- end }}
 {{- /* Each collector has its own annotation for the port of the metrics, which is 9141 in Bitnami's pods. */}}
 {{- range $key, $port := $values.podAnnotations }}
@@ -88,6 +90,7 @@ The label {{ $label }} is not set on pods: the operator needs its own value ther
 {{/* Refuses volumes with which no member could start. The operator would refuse them after Helm has stopped the old servers. */}}
 {{- define "zke.checkVolumes" -}}
 {{- $names := list "data" "config" "tls" "access" "live-config" }}
+{{- if .hasLog }}{{ $names = append $names "data-log" }}{{ end }}
 {{- range .volumes }}
   {{- if has .name $names }}{{ fail (print "extraVolumes: the pods already have a volume named " .name ": use another name") }}{{ end }}
   {{- $names = append $names .name }}

@@ -62,12 +62,18 @@ Each part changes `.spec`, and prints one line for each warning.
 */}}
 {{- define "zke.translation" -}}
 {{- $table := .Files.Get "files/bitnami.yaml" | fromYaml }}
-{{- $own := (.Values.ensemble).spec | default dict }}
+{{- $own := (.Values.ensemble).spec | default dict | deepCopy }}
 {{- $context := dict "root" . "values" (include "zke.values" . | fromJson) "table" $table "own" $own "spec" (dict "auth" dict) "usesOperator" (include "zke.usesOperator" .) }}
 {{- $lines := "" }}
 {{- $parts := list "members" "image" "storage" "data" "server" "auth" "tls" "network" "scheduling" "pods" }}
 {{- if not $context.usesOperator }}
-  {{- $parts = list "members" "image" "storage" "server" "network" "scheduling" "pods" "plain.features" "plain.data" }}
+  {{- $plain := .Files.Get "files/plain.yaml" | fromYaml }}
+  {{- $set := lookup "apps/v1" "StatefulSet" (include "zke.namespace" .) (include "zke.ensemble" .) }}
+  {{- $_ := set (set (set $context "plain" $plain) "set" $set) "isDropIn" (include "zke.isDropIn" .) }}
+  {{- range $parent, $keys := merge $plain.used (empty $context.isDropIn | ternary dict $plain.usedByDropIn) }}
+    {{- $_ := set $table.used $parent (concat (get $table.used $parent) $keys) }}
+  {{- end }}
+  {{- $parts = list "members" "image" "storage" "server" "network" "plain.fields" "auth" "plain.access" "scheduling" "pods" "plain.data" "plain.claims" "plain.size" }}
 {{- end }}
 {{- range $parts }}
   {{- $lines = print $lines (include (print "zke.spec." .) $context) }}

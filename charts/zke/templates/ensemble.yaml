@@ -1,7 +1,7 @@
 {{- if include "zke.usesOperator" . }}
 {{- /* `lookup` finds nothing without a cluster, so `helm template` works. */}}
 {{- if and (not (.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1")) (lookup "v1" "ConfigMap" .Release.Namespace "") }}
-  {{- fail "the cluster does not know ZkEnsembles: install the chart zke-operator first, or set ensemble.useOperator to false" }}
+  {{- fail "the cluster does not know ZkEnsembles: install the chart zke-operator first, or set ensemble.dropIn to true" }}
 {{- end }}
 {{- $translation := include "zke.translation" . | fromJson }}
 {{- /* For Argo CD and others, which do not show NOTES.txt. */}}

@@ -1,5 +1,5 @@
 {{- $auth := (include "zke.values" . | fromJson).auth.client }}
-{{- if and ($auth).enabled (include "zke.usesOperator" .) (not (((.Values.ensemble).spec).auth).usersSecretRef) }}
+{{- if and ($auth).enabled (not (((.Values.ensemble).spec).auth).usersSecretRef) }}
 {{- $name := include "zke.fullname" . }}
 {{- $secret := tpl ($auth.existingSecret | default (print $name "-client-auth")) . }}
 {{- $live := lookup "v1" "Secret" (include "zke.namespace" .) $secret }}
@@ -61,5 +61,14 @@ data:
   {{- if or (gt (len $password) 512) (regexMatch "\\p{Cc}" $password) }}{{ fail (print "auth.client: the password of " $user " must have at most 512 bytes, and no tab or line break") }}{{ end }}
   {{ quote $user }}: {{ b64enc $password | quote }}
   {{- end }}
+{{- if not (or $auth.existingSecret (include "zke.usesOperator" .)) }}
+---
+# The members read this file.
+apiVersion: v1
+kind: Secret
+metadata: {{- include "zke.metadata" (list . (print $name "-users") dict) | nindent 2 }}
+data:
+  users.json: {{ dict "listed" $passwords | toJson | b64enc | quote }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -2,6 +2,7 @@
 {{- $service := $values.service }}
 {{- $name := include "zke.fullname" . }}
 {{- $isExternal := has $service.type (list "NodePort" "LoadBalancer") }}
+{{- $selector := include "zke.serviceSelector" . }}
 {{- $hasTls := (($values.tls).client).enabled }}
 apiVersion: v1
 kind: Service
@@ -12,7 +13,7 @@ spec:
   {{- if eq (toString $service.type) "LoadBalancer" }}{{ $_ := merge $fields (pick $service "loadBalancerIP" "loadBalancerSourceRanges") }}{{ end }}
   {{- include "zke.compact" $fields }}
   {{- with $fields }}{{ toYaml . | nindent 2 }}{{ end }}
-  selector: {{ include "zke.selector" . }}
+  selector: {{ $selector }}
   ports:
   {{- if not (and $hasTls $service.disableBaseClientPort) }}
   - name: tcp-client
@@ -40,7 +41,7 @@ metadata: {{- include "zke.metadata" (list . (include "zke.headless" .) dict) | 
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{ include "zke.selector" . }}
+  selector: {{ $selector }}
   ports:
   - {name: tcp-client, port: 2181, targetPort: client}
 {{- end }}
@@ -54,7 +55,7 @@ kind: Service
 metadata: {{- include "zke.metadata" (list . (print $name "-metrics") (include "zke.render" (list . $annotations) | fromYaml)) | nindent 2 }}
 spec:
   type: {{ $metrics.type | default "ClusterIP" }}
-  selector: {{ include "zke.selector" . }}
+  selector: {{ $selector }}
   ports:
   - {name: http-metrics, port: {{ $metrics.port | default 9141 }}, targetPort: http}
 {{- end }}

@@ -1,5 +1,6 @@
 //! Tests `charts/zke` as the dependency of the chart in `shop`, for a user who has only a namespace.
 
+mod changes;
 mod tasks;
 mod tenant;
 
@@ -77,14 +78,13 @@ fn an_upgrade_a_drain_a_deleted_volume_and_a_reinstall_lose_no_write() -> Result
     let journal = writer.finish()?;
 
     tenant.run("helm uninstall shop --wait --cascade foreground")?;
-    expect_refusal(tenant.helm("--dry-run=server --set zookeeper.replicaCount=5"), "has 3 members")?;
     tenant.install("")?;
     ensemble.verify("/load", &journal).map(drop)
 }
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
-fn changes_that_need_the_operator_are_refused_by_the_chart_or_by_the_servers() -> Result<()> {
+fn a_release_without_persistence_grows_and_changes_that_would_lose_its_data_are_refused() -> Result<()> {
     let scenario = Scenario::open("subchart-refusals")?;
     let tenant = Tenant::of(&scenario)?;
     let one = "--set zookeeper.replicaCount=1,zookeeper.persistence.enabled=false,zookeeper.persistence.storageClass=-";
@@ -94,25 +94,17 @@ fn changes_that_need_the_operator_are_refused_by_the_chart_or_by_the_servers() -
         scenario.json(&format!("get pod {NAME}-0"))?["metadata"]["annotations"]["shop.example/port"].take();
     ensure!(port == "8080", "{port}");
     for (value, refusal) in [
-        ("replicaCount=3", "Set replicaCount to 1"),
-        ("tls.client.enabled=true", "tls.client.enabled needs the operator"),
-        ("auth.enabled=true", "auth.client.enabled needs the operator"),
-        ("configuration=enforce.auth.enabled=true", "authentication needs the operator"),
-        ("backup.enabled=true", "backup.enabled needs the operator"),
-        ("ensemble.spec.replicas=3", "ensemble.spec.replicas needs the operator"),
-        ("ensemble.useOperator=no", "must be true or false"),
+        ("persistence.enabled=true", "cannot move the data from emptyDir"),
+        ("ensemble.dropIn=false,zookeeper.ensemble.useOperator=false", "set ensemble.dropIn to true"),
         ("fullnameOverride=other", "shop-zookeeper would be replaced"),
-        ("ensemble.useOperator=true", "has its data without the operator"),
+        ("ensemble.dropIn=false", "has its data without the operator"),
     ] {
         expect_refusal(tenant.helm(&format!("--dry-run=server {one} --set zookeeper.{value}")), refusal)?;
     }
     ensure!(tenant.run("zke status")?.contains("leader"));
     expect_refusal(tenant.run("zke restart"), "kubectl rollout restart")?;
 
-    tenant.apply_rendered(&format!("{one} --set zookeeper.replicaCount=3"))?;
-    tenant.wait_for_log(2, "set replicaCount back")?;
-    tenant.apply_rendered(one)?;
-    tenant.wait_for_members(1)?;
+    tenant.install(&format!("{one} --set zookeeper.replicaCount=3"))?;
     ensure!(tenant.run("zke get /kept")?.trim() == "data");
     Ok(())
 }
@@ -122,7 +114,8 @@ fn changes_that_need_the_operator_are_refused_by_the_chart_or_by_the_servers() -
 fn under_the_operator_only_a_new_ensemble_ignores_the_empty_class() -> Result<()> {
     let scenario = Scenario::under("subchart-class", Rules::for_ensembles(&[1]))?;
     let tenant = Tenant::of(&scenario)?;
-    let values = "--set zookeeper.replicaCount=1,zookeeper.ensemble.useOperator=true,zookeeper.persistence.storageClass=-";
+    let values =
+        "--set zookeeper.replicaCount=1,zookeeper.ensemble.dropIn=false,zookeeper.persistence.storageClass=-";
     let (off, ensemble) =
         (format!("{values},zookeeper.persistence.enabled=false"), Ensemble::existing(&scenario, NAME));
     let class = |flags: &str| -> Result<Value> {

@@ -192,7 +192,7 @@ stages! {
     },
     /// Long: build the latest release from the Git history, and upgrade from it.
     Upgrade: Row {
-        needs: &[Releases, KUBERNETES], minutes: 12,
+        needs: &[Releases, KUBERNETES], minutes: 14,
         // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.
         subject: "server/tree/src/entries server/tree/src/codec server/tree/src/snapshot server/tree/src/state
             server/tree/src/digest server/tree/src/tree server/tree/src/acl server/storage/src/ server/backups/src/archive
@@ -205,7 +205,7 @@ stages! {
             operator/api/src/ operator/controller/src/pod operator/controller/src/ensemble/earlier_releases
             operator/controller/src/ensemble/plan/upgrade operator/controller/src/ensemble/reconcile/upgrade_backup
             testing/releases/ e2e/tests/life/release docs/tasks/upgrade",
-        ignored: &["e2e::life::release::", "released::mixed::"],
+        ignored: &["e2e::life::release::", "released::mixed::", "e2e::pods::subchart::changes::a_release_of_0_4_0"],
         ..FULL_CLUSTER
     },
     /// Long: build 0.1.0, which has a lower apply level, and upgrade from it.
@@ -218,10 +218,12 @@ stages! {
     },
     /// Long: test the operations and the fields of ensembles.
     Ensembles: Row {
-        minutes: 18,
+        minutes: 23,
         subject: "operator/plan/src/ operator/controller/src/ensemble operator/controller/src/pod
             operator/api/tests/refusals/ charts/zke/ examples/compose e2e/tests/operations e2e/tests/ensemble
-            e2e/tests/pods e2e/tests/fields docs/tasks/subchart cli/src/operate/backup/by_pod cli/src/reach/unmanaged",
+            e2e/tests/pods e2e/tests/fields docs/tasks/subchart cli/src/operate/backup/by_pod cli/src/reach/unmanaged
+            docs/tasks/chart-operations cli/src/operate/volumes cli/src/operate/restore/by_pod cli/src/operate/recover/
+            server/daemon/src/chart",
         ignored: &["e2e::operations::", "e2e::ensemble::", "e2e::pods::", "e2e::fields::"],
         work: |run| run.on_cluster(ENSEMBLES_AT_A_TIME),
         ..FULL_CLUSTER
@@ -369,10 +371,10 @@ stages! {
         work: |run| packages::install_programs(&torture::NEEDS, run.progress).and_then(|()| run.each(2)),
         ..SERVERS
     },
-    /// Extended: test clients in Rust, Python and Java.
+    /// Extended: test clients in Rust, Python and Java, and the values of the chart with Helm alone.
     Clients: Row {
         group: Extended, needs: &[Software(&[PYTHON, JAVA])],
-        ignored: &["e2e::clients::", "cli::take_over::page::"],
+        ignored: &["e2e::clients::", "e2e::chart_values::", "cli::take_over::page::"],
         work: |run| run.each(2),
         ..SERVERS
     },

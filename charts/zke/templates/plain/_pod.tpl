@@ -2,7 +2,7 @@
 {{- define "zke.plain.pod" -}}
 {{- $root := first . }}
 {{- $spec := last . }}
-{{- $selector := dict "matchLabels" (include "zke.selector" $root | fromJson) }}
+{{- $selector := dict "matchLabels" (include "zke.plain.selector" $root | fromJson) }}
 {{- $scheduling := $spec.scheduling | default dict }}
 {{- $given := ($spec.podTemplate).spec | default dict }}
 {{- $server := dict }}
@@ -13,19 +13,24 @@
 {{- $container := include "zke.plain.container" . | fromYaml }}
 {{- range list "env" "ports" "volumeMounts" }}{{ $_ := set $server . (concat (get $container .) (get $server . | default list)) }}{{ end }}
 
-{{- $ids := dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 }}
+{{- /* Some volumes ignore fsGroup, so those of Bitnami's chart need its user. */}}
+{{- $id := include "zke.isDropIn" $root | empty | ternary 10001 1001 }}
+{{- $ids := dict "runAsUser" $id "runAsGroup" $id "fsGroup" $id }}
 {{- $context := include "zke.securityContext" (list $root $ids) | fromJson }}
 {{- /* With SELinux, the pod of a backup can mount the claim of a running member only if it has the same level. */}}
 {{- if $context.runAsUser }}
   {{- $hash := include "zke.namespace" $root | adler32sum | int64 }}
   {{- $_ := set $context "seLinuxOptions" (dict "level" (printf "s0:c%d,c%d" (mod $hash 512) (add 512 (mod (div $hash 65536) 512)))) }}
 {{- end }}
-{{- $_ := merge $context (dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault")) }}
+{{- $_ := merge $context (dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault")) }}
 
 {{- $term := dict "labelSelector" $selector "topologyKey" "kubernetes.io/hostname" }}
 {{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
 {{- if eq (toString $scheduling.antiAffinity) "Required" }}{{ $apart = dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term) }}{{ end }}
-{{- $spread := $scheduling.topologySpreadConstraints | default (list (dict "maxSkew" 1 "topologyKey" "topology.kubernetes.io/zone" "whenUnsatisfiable" "ScheduleAnyway")) }}
+{{- $spread := $scheduling.topologySpreadConstraints | default list }}
+{{- with and (not $spread) (get (dict "Zone" "topology.kubernetes.io/zone" "Node" "kubernetes.io/hostname") ($scheduling.spread | default "Zone")) }}
+  {{- $spread = list (dict "maxSkew" 1 "topologyKey" . "whenUnsatisfiable" "ScheduleAnyway") }}
+{{- end }}
 {{- range $spread }}{{ $_ := set . "labelSelector" (.labelSelector | default $selector) }}{{ end }}
 
 {{- $pod := pick $scheduling "nodeSelector" "tolerations" "priorityClassName" }}
@@ -36,10 +41,15 @@
 {{- $_ := set $pod "automountServiceAccountToken" false }}
 {{- $_ := mergeOverwrite $pod $given }}
 {{- $_ := set $pod "containers" (prepend $sidecars (mergeOverwrite $container $server)) }}
+{{- $volumes := concat ($spec.volumes | default list) ($given.volumes | default list) }}
+{{- with $spec.access.sources }}{{ $volumes = append $volumes (dict "name" "access" "projected" (dict "sources" .)) }}{{ end }}
+{{- with $volumes }}{{ $_ := set $pod "volumes" . }}{{ end }}
 
 {{- $metadata := ($spec.podTemplate).metadata | default dict }}
-{{- $_ := set $metadata "labels" (merge dict $selector.matchLabels ($metadata.labels | default dict) (dict "app.kubernetes.io/name" (include "zke.name" $root))) }}
-{{- with ($spec.inheritedMetadata).annotations }}{{ $_ := set $metadata "annotations" (merge dict ($metadata.annotations | default dict) .) }}{{ end }}
+{{- $_ := set $metadata "labels" (merge (include "zke.selector" $root | fromJson) $selector.matchLabels ($metadata.labels | default dict) (dict "app.kubernetes.io/name" (include "zke.name" $root))) }}
+{{- /* Linkerd would move the members' traffic to the port of its proxy. */}}
+{{- $unmeshed := dict "config.linkerd.io/skip-inbound-ports" "2888" "config.linkerd.io/skip-outbound-ports" "2888" }}
+{{- $_ := set $metadata "annotations" (merge dict ($metadata.annotations | default dict) (($spec.inheritedMetadata).annotations | default dict) $unmeshed) }}
 {{- dict "metadata" $metadata "spec" $pod | toJson }}
 {{- end }}
 
@@ -65,9 +75,12 @@ env:
 {{- end }}
 ports:
 - {name: client, containerPort: 2181}
+{{- if $spec.tls }}
+- {name: client-tls, containerPort: 3181}
+{{- end }}
 - {name: peer, containerPort: 2888}
 - {name: http, containerPort: 8080}
-{{- /* Reading a large log takes time. A member is ready when it has caught up and votes. */}}
+{{- /* Reading a large log takes time. */}}
 startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300}
 {{- /* A pause of up to syncLimit ticks must not restart a member. */}}
 {{- $tickMs := coalesce $variables.ZKD_TICKTIME $variables.ZOO_TICK_TIME 2000 }}
@@ -78,6 +91,12 @@ resources: {{ toJson $resources }}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 volumeMounts:
 - {name: data, mountPath: /data}
+{{- if $variables.ZOO_DATA_LOG_DIR }}
+- {name: data-log, mountPath: /data-log}
+{{- end }}
+{{- if $spec.access.sources }}
+- {name: access, mountPath: /etc/zkd-access, readOnly: true}
+{{- end }}
 {{- end }}
 
 {{/* The settings of zkd, as a JSON object of variables. Arguments: the root, the translated spec. */}}
@@ -85,15 +104,20 @@ volumeMounts:
 {{- $spec := last . }}
 {{- $server := $spec.server }}
 {{- $name := include "zke.ensemble" (first .) }}
-{{- $domain := print $name "-headless." (include "zke.namespace" (first .)) ".svc." ($spec.clusterDomain | default "cluster.local") }}
+{{- $domain := print (include "zke.plain.serviceName" (first .)) "." (include "zke.namespace" (first .)) ".svc." ($spec.clusterDomain | default "cluster.local") }}
 {{- $servers := list }}
-{{- range until (int $spec.replicas) }}{{ $servers = append $servers (printf "server.%d=%s-%d.%s:2888:3888;2181" . $name . $domain) }}{{ end }}
+{{- /* Only voters are listed, so the second step of a shrink restarts no member. */}}
+{{- range until (int $spec.voters) }}{{ $servers = append $servers (printf "server.%d=%s-%d.%s:2888:3888;2181" . $name . $domain) }}{{ end }}
 {{- /* The NetworkPolicy protects the members' port, whatever addresses the pods have. */}}
 {{- $settings := dict "zke.helmChart" "true" "sslQuorum" "false" "quorumListenOnAllIPs" "true" }}
+{{- $_ := merge $settings $spec.access.settings }}
+{{- /* The stop itself gets the last ten seconds. */}}
+{{- with (($spec.podTemplate).spec).terminationGracePeriodSeconds }}{{ $_ := set $settings "zke.maxStopDelayMs" (sub . 10 | max 0 | mul 1000 | toString) }}{{ end }}
 {{- with ($server.session).maxTimeout }}{{ $_ := set $settings "maxSessionTimeout" (include "zke.milliseconds" .) }}{{ end }}
 {{- if eq (toString ($spec.auth).enforceAcl) "false" }}{{ $_ := set $settings "skipACL" "yes" }}{{ end }}
 {{- /* Other data is at the root of the volume, where the server looks for it. */}}
 {{- $variables := dict "ZOO_SERVERS" (join " " $servers) "ZOO_STANDALONE_ENABLED" "false" "ZOO_DATA_DIR" "/data/zkd" "ZOO_4LW_COMMANDS_WHITELIST" (join "," $server.fourLetterWords) }}
+{{- if and (include "zke.isDropIn" (first .)) (first .).Values.dataLogDir }}{{ $_ := set $variables "ZOO_DATA_LOG_DIR" "/data-log/zkd" }}{{ end }}
 {{- with $server.tickTime }}{{ $_ := set $variables "ZOO_TICK_TIME" (include "zke.milliseconds" .) }}{{ end }}
 {{- with $server.limits }}{{ $_ := set $variables "ZOO_MAX_CLIENT_CNXNS" (int .maxClientConnections | toString) }}{{ end }}
 {{- $_ := set $variables "RUST_LOG" (print $server.logging.level ",openraft=error,h2=error,hyper=error,tonic=error,rustls=error") }}

@@ -1,25 +1,32 @@
 {{- if not (include "zke.usesOperator" .) }}
 {{- $spec := (include "zke.translation" . | fromJson).spec }}
 {{- $name := include "zke.ensemble" . }}
-{{- $selector := include "zke.selector" . }}
+{{- $selector := include "zke.plain.selector" . }}
+{{- $served := include "zke.serviceSelector" . }}
 apiVersion: v1
 kind: Service
 metadata: {{- include "zke.plain.metadata" (list . (print $name "-headless") dict) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{ $selector }}
+  selector: {{ $served }}
   ports:
   - {name: client, port: 2181, targetPort: client}
+  {{- if $spec.tls }}
+  - {name: client-tls, port: 3181, targetPort: client-tls}
+  {{- end }}
   - {name: peer, port: 2888, targetPort: peer}
 ---
 apiVersion: v1
 kind: Service
 metadata: {{- include "zke.plain.metadata" (list . (print $name "-client") dict) | nindent 2 }}
 spec:
-  selector: {{ $selector }}
+  selector: {{ $served }}
   ports:
   - {name: client, port: 2181, targetPort: client}
+  {{- if $spec.tls }}
+  - {name: client-tls, port: 3181, targetPort: client-tls}
+  {{- end }}
 {{- $policy := $spec.networkPolicy | default dict }}
 {{- if ne (toString $policy.enabled) "false" }}
 ---
@@ -28,15 +35,25 @@ kind: NetworkPolicy
 metadata: {{- include "zke.plain.metadata" (list . (print $name "-members") dict) | nindent 2 }}
 spec:
   podSelector: {matchLabels: {{ $selector }}}
+  {{- $asked := .Values.networkPolicy | default dict }}
+  {{- if eq (toString $asked.allowExternalEgress) "false" }}
+  policyTypes: [Ingress, Egress]
+  egress:
+  - to: [{podSelector: {matchLabels: {{ $selector }}}}]
+  - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+  {{- with $asked.extraEgress }}{{ include "zke.render" (list $ .) | nindent 2 }}{{ end }}
+  {{- else }}
   policyTypes: [Ingress]
+  {{- end }}
   ingress:
   - from: [{podSelector: {matchLabels: {{ $selector }}}}]
   {{- range $field, $port := dict "clientFrom" 2181 "metricsFrom" 8080 }}
-  - ports: [{port: {{ $port }}}]
+  - ports: [{port: {{ $port }}}{{ if and $spec.tls (eq $port 2181) }}, {port: 3181}{{ end }}]
     {{- with get $policy $field }}
     from: {{ toJson . }}
     {{- end }}
   {{- end }}
+  {{- with $asked.extraIngress }}{{ include "zke.render" (list $ .) | nindent 2 }}{{ end }}
 {{- end }}
 {{- with and (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") ($spec.monitoring).podMonitor }}
 {{- $metadata := include "zke.plain.metadata" (list $ $name dict) | fromYaml }}

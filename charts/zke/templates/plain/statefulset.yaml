@@ -6,7 +6,7 @@
 {{- $live := lookup "apps/v1" "StatefulSet" (include "zke.namespace" .) $name }}
 {{- /* An ensemble that has never had a pod has no size yet. */}}
 {{- if or (not $spec.hibernate) (dig "metadata" "annotations" "zkensemble.dev/members" "" $live) (gt (int $spec.replicas) 1) }}
-  {{- $_ := set $annotations "zkensemble.dev/members" (int $spec.replicas | toString) }}
+  {{- $_ := set $annotations "zkensemble.dev/members" (int $spec.voters | toString) }}
 {{- end }}
 {{- with $translation.warnings }}{{ $_ := set $annotations "zkensemble.dev/chart-warnings" (join "\n" .) }}{{ end }}
 {{- $storage := $spec.storage }}
@@ -15,8 +15,8 @@ kind: StatefulSet
 metadata: {{- include "zke.plain.metadata" (list . $name $annotations) | nindent 2 }}
 spec:
   replicas: {{ empty $spec.hibernate | ternary (int $spec.replicas) 0 }}
-  serviceName: {{ print $name "-headless" | quote }}
-  selector: {matchLabels: {{ include "zke.selector" . }}}
+  serviceName: {{ include "zke.plain.serviceName" . | quote }}
+  selector: {matchLabels: {{ include "zke.plain.selector" . }}}
   {{- /* No member is ready without a majority, so they must start together. */}}
   podManagementPolicy: Parallel
   {{- /* Gives the clients of a restarted member time to connect again, before the next one stops. */}}
@@ -28,20 +28,15 @@ spec:
   {{- end }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: {{ ($storage.retention).whenDeleted | default "Retain" }}, whenScaled: Retain}
   template: {{- include "zke.plain.pod" (list . $spec) | fromJson | toYaml | nindent 4 }}
+  {{- if and (include "zke.isDropIn" .) (not (kindIs "invalid" .Values.revisionHistoryLimit)) }}
+  revisionHistoryLimit: {{ int .Values.revisionHistoryLimit }}
+  {{- end }}
+  {{- with $spec.claims }}
   volumeClaimTemplates:
-  {{- /* Kubernetes refuses any change of this template. */}}
-  {{- range ($live.spec).volumeClaimTemplates }}
-  - {{ pick . "metadata" "spec" | toJson }}
-  {{- else }}
-  {{- $metadata := merge (dict "name" "data") ($storage.claimMetadata | default dict) (dict "labels" (omit (($spec.inheritedMetadata).labels | default dict) "helm.sh/chart" "app.kubernetes.io/version")) }}
-  {{- include "zke.compact" $metadata }}
-  - metadata: {{ toJson $metadata }}
-    spec:
-      accessModes: [ReadWriteOnce]
-      resources: {requests: {storage: {{ toJson $storage.size }}}}
-      {{- range $field, $value := pick $storage "storageClassName" "selector" }}
-      {{ $field }}: {{ toJson $value }}
-      {{- end }}
+  {{- /* Without the kind, Argo CD's server-side apply would always find a difference. */}}
+  {{- range . }}
+  - {{ set (set (pick . "metadata" "spec") "apiVersion" "v1") "kind" "PersistentVolumeClaim" | toJson }}
+  {{- end }}
   {{- end }}
 {{- if and (gt (int $spec.replicas) 1) (not $spec.podDisruptionBudget) }}
 ---
@@ -50,7 +45,7 @@ kind: PodDisruptionBudget
 metadata: {{- include "zke.plain.metadata" (list . $name dict) | nindent 2 }}
 spec:
   maxUnavailable: 1
-  selector: {matchLabels: {{ include "zke.selector" . }}}
+  selector: {matchLabels: {{ include "zke.plain.selector" . }}}
 {{- end }}
 {{- $account := .Values.serviceAccount | default dict }}
 {{- if or (not $account.name) (and $account.create (eq $account.name $name)) }}

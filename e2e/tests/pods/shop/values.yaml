@@ -8,4 +8,4 @@ zookeeper:
   service: {port: 2181}
   persistence: {size: 1Gi}
   podAnnotations: {shop.example/scrape: "true", shop.example/port: "9141"}
-  ensemble: {useOperator: false}
+  ensemble: {dropIn: true}

@@ -1,4 +1,4 @@
-//! Follows the procedures of docs/tasks/subchart.md.
+//! Follows the procedures of docs/tasks/subchart.md and chart-operations.md.
 
 use std::fs;
 
@@ -12,11 +12,13 @@ use zke_kit::document::{blocks, section};
 use super::tenant::{NAME, Tenant};
 use super::{expect_refusal, run_application};
 
-const TASKS: &str = "Import, restore or recover";
+const TASKS: &str = "Import Bitnami's data";
+const WITH_LOG: &str = "--set zookeeper.dataLogDir=/log,zookeeper.persistence.dataLogDir.size=1Gi";
 
-/// Returns the first block of a language in a section of the page.
+/// Returns the first block of a language in a section of the pages.
 fn block(tenant: &Tenant<'_>, heading: &str, language: &str) -> Result<String> {
-    let page = document::read(tenant.scenario, "docs/tasks/subchart.md")?;
+    let page = document::read(tenant.scenario, "docs/tasks/subchart.md")?
+        + &document::read(tenant.scenario, "docs/tasks/chart-operations.md")?;
     let text = section(&page, &format!("## {heading}")).with_context(|| format!("no section {heading}"))?;
     blocks(text, language).into_iter().next().context("no such block")
 }
@@ -38,9 +40,9 @@ fn run_pod(tenant: &Tenant<'_>, command: Option<&str>, other: Option<&str>) -> R
     tenant.run(&block(tenant, TASKS, "sh")?).map(drop)
 }
 
-fn create_claim(scenario: &Scenario, name: &str, labels: &Value) -> Result<String> {
+fn create_claim(scenario: &Scenario, name: &str) -> Result<String> {
     scenario.apply(&json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name, "labels": labels},
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }))
 }
@@ -49,11 +51,6 @@ fn create_claim(scenario: &Scenario, name: &str, labels: &Value) -> Result<Strin
 fn archive_path(said: &str) -> Result<&str> {
     let rest = said.split_once("pvc://vault/").with_context(|| format!("no address in {said}"))?.1;
     Ok(rest.split_whitespace().next().unwrap_or_default().trim_end_matches([':', ',']))
-}
-
-fn scale(tenant: &Tenant<'_>, count: usize) -> Result<()> {
-    tenant.run(&format!("kubectl scale statefulset {NAME} --replicas={count}"))?;
-    tenant.wait_for_members(count)
 }
 
 fn expect_data(tenant: &Tenant<'_>, data: &str) -> Result<()> {
@@ -67,24 +64,36 @@ fn expect_data(tenant: &Tenant<'_>, data: &str) -> Result<()> {
 fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     let scenario = Scenario::open("subchart-move")?;
     let tenant = Tenant::of(&scenario)?;
-    create_claim(&scenario, "vault", &json!({}))?;
-    tenant.install("")?;
-    let said = tenant.run("zke create /kept saved; zke backup --to pvc://vault; zke set /kept spoiled")?;
+    create_claim(&scenario, "vault")?;
+    tenant.install(WITH_LOG)?;
+    let said = tenant.run("zke create /kept saved; zke backup --to pvc://vault; zke rm /kept")?;
     let path = archive_path(&said)?;
-    ensure!(tenant.run("zke backups pvc://vault --output json")?.contains(path));
-
-    scale(&tenant, 0)?;
-    expect_refusal(tenant.run("zke status"), "is stopped")?;
-    tenant.run(&format!("kubectl delete pvc --selector zkensemble.dev/without-operator={NAME}"))?;
-    create_claim(&scenario, &format!("data-{NAME}-0"), &json!({"zkensemble.dev/without-operator": NAME}))?;
-    run_pod(&tenant, Some(&format!("zkd restore /backup/{path} --data-dir /data/zkd")), Some("vault"))?;
-    scale(&tenant, 3)?;
+    tenant.run(&format!("zke restore pvc://vault/{path} --path /kept"))?;
     expect_data(&tenant, "saved")?;
+    expect_refusal(
+        tenant.run("zke restore pvc://vault/missing.zks --in-place --yes"),
+        "nothing was changed",
+    )?;
+
+    let restore = "zke restore pvc://vault --latest --in-place --yes";
+    tenant.run(&format!(
+        "zke set /kept spoiled; {restore} &
+        until [[ $(kubectl get pods --output=jsonpath={{..command}}) == *empty* ]]; do kill -0 $!; sleep 0.2; done; kill -9 $!"
+    ))?;
+    expect_refusal(tenant.run("zke status"), "run it again")?;
+    expect_refusal(tenant.helm(WITH_LOG), "run it again")?;
+    tenant.run(restore)?;
+    expect_data(&tenant, "saved")?;
+    expect_refusal(tenant.helm(&format!("{WITH_LOG},zookeeper.persistence.size=2Gi")), "--cascade=orphan")?;
+    tenant.helm(&format!("{WITH_LOG},zookeeper.persistence.size=1024Mi,zookeeper.replicaCount=0"))?;
+    tenant.wait_for_members(0)?;
+    expect_refusal(tenant.run("zke status"), "is stopped")?;
+    tenant.install(WITH_LOG)?;
 
     tenant.run("zke set /kept moved")?;
     let said = tenant.run(&block(&tenant, "Move to the operator", "sh")?)?;
     expect_refusal(
-        tenant.helm("--set zookeeper.ensemble.useOperator=true"),
+        tenant.helm("--set zookeeper.ensemble.dropIn=false"),
         "has its data without the operator",
     )?;
     let values = block(&tenant, "Move to the operator", "yaml")?.replace("PATH", archive_path(&said)?);
@@ -92,6 +101,7 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     tenant.helm("--values operator.yaml")?;
     Ensemble::existing(&scenario, NAME).wait_until_ready()?;
     expect_data(&tenant, "moved")?;
+    ensure!(tenant.run("helm rollback shop").is_err(), "the old data is served again");
     run_application(&scenario)?;
     tenant.helm("--values operator.yaml").map(drop)
 }
@@ -101,10 +111,10 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
 fn zookeepers_volume_is_refused_until_it_is_imported_and_one_volume_is_enough_to_recover() -> Result<()> {
     let scenario = Scenario::open("subchart-import")?;
     let (tenant, first) = (Tenant::of(&scenario)?, format!("data-{NAME}-0"));
-    create_claim(&scenario, &first, &json!({}))?;
+    create_claim(&scenario, &first)?;
     // An export has the files of ZooKeeper, here in the folder of Bitnami's chart.
     tenant.run(&format!(
-        "helm install source shop/charts/zke {} --set ensemble.useOperator=false,persistence.size=1Gi --wait",
+        "helm install source shop/charts/zke {} --set ensemble.dropIn=true,persistence.size=1Gi --wait",
         scenario.chart_values()
     ))?;
     tenant.run("zke create /kept imported; helm uninstall source --wait --cascade foreground")?;
@@ -114,20 +124,26 @@ fn zookeepers_volume_is_refused_until_it_is_imported_and_one_volume_is_enough_to
         Some("data-source-zookeeper-0"),
     )?;
 
-    expect_refusal(tenant.helm("--dry-run=server"), &format!("{first} contains data"))?;
+    expect_refusal(
+        tenant.helm(
+            "--dry-run=server --set zookeeper.ensemble.dropIn=false,zookeeper.ensemble.useOperator=false",
+        ),
+        &format!("{first} contains data"),
+    )?;
     tenant.apply_rendered("")?;
     tenant.wait_for_log(0, "zkd import --from /data/data --data-dir /data/zkd --myid 0")?;
     tenant.wait_for_log(2, "a new ensemble needs all of them")?;
     tenant.run("kubectl delete --filename rendered.yaml --cascade=foreground")?;
     run_pod(&tenant, None, None)?;
-    let delete_others = format!("kubectl delete pvc data-{NAME}-1 data-{NAME}-2");
-    tenant.run(&format!("kubectl annotate pvc {first} zkensemble.dev/imported=true; {delete_others}"))?;
+    tenant.run(&format!("kubectl delete pvc data-{NAME}-1 data-{NAME}-2"))?;
     tenant.install("")?;
     expect_data(&tenant, "imported")?;
 
-    scale(&tenant, 0)?;
-    run_pod(&tenant, Some("zkd recover --data-dir /data/zkd --accept-data-loss"), None)?;
-    tenant.run(&delete_others)?;
-    scale(&tenant, 3)?;
-    expect_data(&tenant, "imported")
+    tenant.run(&format!(
+        "zke set /kept newer; kubectl delete pvc/data-{NAME}-{{0,2}} --wait=false; kubectl delete pod --all"
+    ))?;
+    tenant.wait_for_log(0, "zke recover")?;
+    let said = tenant.run(&block(&tenant, "Recover a lost majority", "sh")?)?;
+    ensure!(said.contains(&format!("serves the data of {NAME}-1")), "{said}");
+    expect_data(&tenant, "newer")
 }

@@ -58,6 +58,10 @@ impl<'a> Tenant<'a> {
     /// Like [`Self::helm`], and waits until all members are updated and ready.
     pub fn install(&self, flags: &str) -> Result<()> {
         self.helm(flags)?;
+        self.wait_for_rollout()
+    }
+
+    pub fn wait_for_rollout(&self) -> Result<()> {
         self.run(&format!("kubectl rollout status statefulset/{NAME} --timeout=4m")).map(drop)
     }
 
