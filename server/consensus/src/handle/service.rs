@@ -180,7 +180,10 @@ impl Service {
         let Some(address) = location::of_caller(metadata, source) else { return };
         let (membership, addresses) = (self.member.parts.core.membership(), &self.member.parts.addresses);
         let nodes = membership.nodes().filter(|(_, node)| node.name == name);
-        if nodes.flat_map(|(_, node)| addresses.places(node)).any(|place| place.address == address) {
+        // A joining disk has no membership yet.
+        if addresses.is_in_file(name, address)
+            || nodes.flat_map(|(_, node)| addresses.places(node)).any(|place| place.address == address)
+        {
             addresses.learn(address, source);
         }
     }

@@ -77,8 +77,8 @@ pub(crate) fn reason(listed: &[InitialServer], answers: &[Result<Answer, String>
             member.disk.name
         )),
         Some(member) => Some(format!(
-            "the ensemble of {} has not added this server yet. A leader of version 0.4.0 cannot do that: delete its pod, \
-             so that it is updated",
+            "the ensemble of {} has not added this server yet. That can take a minute. A leader of version 0.4.0 never \
+             does: in that case, delete its pod, so that it is updated",
             member.disk.name
         )),
         None if answers.iter().all(Result::is_ok) => None,

@@ -130,6 +130,10 @@ impl<R> Addresses<R> {
         self.book.reached.lock().get(name).is_some_and(|address| self.book.of_file.get(name) == Some(address))
     }
 
+    pub(crate) fn is_in_file(&self, name: &str, address: &str) -> bool {
+        self.book.of_file.get(name).is_some_and(|listed| listed == address)
+    }
+
     /// All addresses at which `to` may be.
     pub fn places(&self, to: &PeerNode) -> Vec<PeerNode> {
         self.book.places(to)

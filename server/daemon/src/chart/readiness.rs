@@ -1,6 +1,7 @@
 //! Decides when a pod is ready, and logs what an update waits for.
 //!
-//! - A member that serves is ready once it has the role of its list.
+//! - A member that serves is ready once it has the role of its list, and has reached the other members. Two restarted
+//!   members can each have the other's old address from DNS, and would be no quorum when the third one stops.
 //! - The first pod is updated last. It is ready only when it serves and a shrink is complete, so `--wait` tells the truth.
 //! - Any other pod is also ready while it is certain that nobody serves, so that a correction reaches the broken pods
 //!   below it. A server that is only silent may be part of a quorum.
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use zke_consensus::{MemberHandle, MemberStatus, NotServing, PeerNode, Serving};
 
 use crate::config::{Config, Ensemble, Role, Server};
@@ -17,14 +19,53 @@ use crate::existing_data::neighbours::is_down;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a finding must last. Pods that start together differ by a few seconds.
 const LASTING: Duration = Duration::from_secs(5);
+/// The time after which an outdated DNS answer is no longer the cause of a silence. Clusters cache answers for 30 seconds.
+const DNS_DELAY_MAX: Duration = Duration::from_secs(45);
 
 pub(crate) struct Readiness {
     own: Server,
     /// The voters in this server's list.
     listed: Vec<Server>,
-    nobody_serves: AtomicBool,
+    /// What has been found for long enough.
+    finding: Mutex<Finding>,
+    has_reached_all: AtomicBool,
     /// Whether the ensemble has had no more voters than the list. It has more again when it grows.
     has_shrunk: AtomicBool,
+}
+
+/// Why this server has no quorum.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Finding {
+    #[default]
+    Nothing,
+    NobodyServes,
+    /// These pods with lower numbers do not answer, but may serve.
+    Silent(String),
+    /// Pods were removed before their members had lost their votes.
+    DirectShrink {
+        voters: usize,
+        listed: usize,
+    },
+}
+
+impl Finding {
+    fn message(&self) -> Option<String> {
+        Some(match self {
+            Finding::Nothing => return None,
+            Finding::NobodyServes => {
+                "nobody serves clients: this pod is ready only so that an update reaches the broken pods"
+                    .to_owned()
+            }
+            Finding::Silent(pods) => format!(
+                "this server has no quorum, so an update does not pass its pod. If the pods before it are not ready, and you \
+                 have corrected their values, run `kubectl delete pod {pods}`"
+            ),
+            Finding::DirectShrink { voters, listed } => format!(
+                "the ensemble has {voters} members, and not {listed}: set replicaCount back to {voters}. To shrink it, \
+                 first set ensemble.voters: see docs/tasks/chart-operations.md"
+            ),
+        })
+    }
 }
 
 /// What runs in the place of a server.
@@ -42,58 +83,85 @@ impl Readiness {
         let Ensemble::ZooCfg { my_id, servers, .. } = &config.ensemble else { return None };
         let own = servers.iter().find(|server| config.is_in_chart && server.id == *my_id)?.clone();
         let listed = servers.iter().filter(|server| server.role == Role::Participant).cloned().collect();
-        Some(Self { own, listed, nobody_serves: false.into(), has_shrunk: false.into() })
+        Some(Self {
+            own,
+            listed,
+            finding: Mutex::default(),
+            has_reached_all: false.into(),
+            has_shrunk: false.into(),
+        })
     }
 
     /// Whether the pod is ready although its member does not serve.
     pub(crate) fn lets_update_pass(&self, status: &MemberStatus) -> bool {
-        lacks_quorum(status) && self.nobody_serves.load(Relaxed)
+        lacks_quorum(status) && *self.finding.lock() == Finding::NobodyServes
     }
 
     pub(crate) fn needs_vote(&self) -> bool {
         self.own.role == Role::Participant
     }
 
-    /// Returns why the first pod is not ready, although it serves.
-    pub(crate) fn unfinished_shrink(&self, status: &MemberStatus) -> Option<String> {
+    /// Returns why the pod is not ready, although its member serves.
+    pub(crate) fn obstacle(&self, status: &MemberStatus) -> Option<String> {
+        if !self.has_reached_all.load(Relaxed) {
+            return Some(
+                "this member has not reached all others yet: DNS may still have their old addresses"
+                    .to_owned(),
+            );
+        }
         self.has_shrunk.fetch_or(voters(status) <= self.listed.len(), Relaxed);
         (self.listed.first() == Some(&self.own) && !self.has_shrunk.load(Relaxed)).then(|| {
             format!("the ensemble still has {} voters: do not lower replicaCount yet", voters(status))
         })
     }
 
-    /// Returns the remedy if pods were removed before their members had lost their votes.
-    pub(crate) fn direct_shrink(&self, status: &MemberStatus) -> Option<String> {
-        let (voters, listed) = (voters(status), self.listed.len());
-        (lacks_quorum(status) && voters >= 2 * listed).then(|| {
-            format!(
-                "the ensemble has {voters} members, and not {listed}: set replicaCount back to {voters}. To shrink it, \
-                 first set ensemble.voters: see docs/tasks/chart-operations.md"
-            )
-        })
+    /// Returns what this server has found out about its missing quorum.
+    pub(crate) fn problem(&self, status: &MemberStatus) -> Option<String> {
+        self.finding.lock().message().filter(|_| lacks_quorum(status))
     }
 
-    /// Looks at the other servers while this one has no quorum. Runs as long as it is polled.
+    /// Looks at the other servers, for as long as it is polled.
     pub(crate) async fn watch(&self, member: &MemberHandle) {
-        let (mut before, mut since, mut told) = ((false, None), Instant::now(), None);
+        tokio::join!(self.reach_all(member), self.watch_quorum(member));
+    }
+
+    /// Waits until this member has reached every member that answers the leader.
+    async fn reach_all(&self, member: &MemberHandle) {
+        member.serving().until(|serving| serving.is_ready().then_some(())).await;
+        let begun = Instant::now();
+        while begun.elapsed() < DNS_DELAY_MAX {
+            let reports = member.survey().await;
+            let led: Vec<_> = reports.values().flat_map(|report| &report.replication).collect();
+            if !led.is_empty()
+                && led.iter().all(|(id, progress)| !progress.is_heard || reports.contains_key(id))
+            {
+                break;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        self.has_reached_all.store(true, Relaxed);
+    }
+
+    async fn watch_quorum(&self, member: &MemberHandle) {
+        let (mut last, mut since) = (Finding::Nothing, Instant::now());
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let status = member.status();
-            let now = if lacks_quorum(&status) { self.look(member, &status).await } else { (false, None) };
-            if now != before {
-                (before, since) = (now, Instant::now());
+            let now = if lacks_quorum(&status) { self.look(member, &status).await } else { Finding::Nothing };
+            if now != last {
+                (last, since) = (now.clone(), Instant::now());
             }
-            let ((nobody_serves, advice), has_lasted) = (&before, since.elapsed() >= LASTING);
-            self.nobody_serves.store(*nobody_serves && has_lasted, Relaxed);
-            if has_lasted && *advice != told {
-                advice.iter().for_each(|advice| tracing::warn!("{advice}"));
-                told.clone_from(advice);
+            let needed = if matches!(now, Finding::Silent(_)) { DNS_DELAY_MAX } else { LASTING };
+            let lasting = if since.elapsed() >= needed { now } else { Finding::Nothing };
+            if std::mem::replace(&mut *self.finding.lock(), lasting.clone()) != lasting
+                && let Some(message) = lasting.message()
+            {
+                tracing::warn!("{message}");
             }
         }
     }
 
-    /// Returns whether the update may pass this pod, and the line for the log.
-    async fn look(&self, member: &MemberHandle, status: &MemberStatus) -> (bool, Option<String>) {
+    async fn look(&self, member: &MemberHandle, status: &MemberStatus) -> Finding {
         let others: Vec<&Server> = self.listed.iter().filter(|server| **server != self.own).collect();
         let mut searches = Vec::new();
         for server in &others {
@@ -106,7 +174,10 @@ impl Readiness {
         let pods: Vec<_> =
             broken.filter_map(|(server, _)| server.peer.host.as_str().split('.').next()).collect();
         if pods.is_empty() {
-            return (false, self.direct_shrink(status));
+            let (voters, listed) = (voters(status), self.listed.len());
+            let is_shrunk =
+                self.needs_vote() && voters >= 2 * listed && member.survey().await.len() <= listed;
+            return if is_shrunk { Finding::DirectShrink { voters, listed } } else { Finding::Nothing };
         }
         let found =
             found.iter().map(|(server, found)| (PeerNode::of(server).name, *found)).collect::<Vec<_>>();
@@ -114,20 +185,10 @@ impl Readiness {
         let voter_sets: Vec<Vec<&str>> =
             status.voter_sets.iter().map(|set| set.iter().map(name).collect()).collect();
         if has_no_quorum(&voter_sets, &found) {
-            return (
-                true,
-                Some(
-                    "nobody serves clients: this pod is ready only so that an update reaches the broken pods"
-                        .to_owned(),
-                ),
-            );
+            Finding::NobodyServes
+        } else {
+            Finding::Silent(pods.join(" "))
         }
-        let advice = format!(
-            "this server has no quorum, so an update does not pass its pod. If the pods before it are not ready, and you have \
-             corrected their values, run `kubectl delete pod {}`",
-            pods.join(" ")
-        );
-        (false, Some(advice))
     }
 
     async fn find(&self, member: &MemberHandle, server: &Server) -> Found {

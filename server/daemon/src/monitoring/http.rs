@@ -83,7 +83,7 @@ fn unready(daemon: &Daemon) -> Option<String> {
     if !status.is_voter() && in_chart.is_none_or(Readiness::needs_vote) {
         return Some("this member has no vote yet".to_owned());
     }
-    status.stalled.map(|reason| reason.to_string()).or_else(|| in_chart?.unfinished_shrink(&status))
+    status.stalled.map(|reason| reason.to_string()).or_else(|| in_chart?.obstacle(&status))
 }
 
 async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {

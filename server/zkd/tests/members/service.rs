@@ -118,3 +118,17 @@ fn an_orderly_stop_logs_no_error() {
         assert!(!members[member].log().contains("ERROR"), "{}", members[member].log());
     }
 }
+
+#[test]
+fn commands_find_an_admin_socket_outside_the_data_directory_also_after_a_crash() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("other");
+    let mut members = Members::configure(1, &format!("zke.adminSocket={}\n", socket.display()));
+    members[0].start().unwrap();
+    members[0].kill().unwrap();
+    members[0].start().unwrap();
+    let mut backup = Command::new(env!("CARGO_BIN_EXE_zkd"));
+    backup.args(["backup", "--name=a", "--config"]).arg(members[0].config()).arg("--to").arg(folder.path());
+    assert!(backup.status().unwrap().success());
+    assert!(socket.exists() && !members[0].socket().exists());
+}
