@@ -41,7 +41,7 @@ The users of auth.client are ignored: set auth.client.enabled.
 {{- if (.service.tls).client_enable }}{{ fail "service.tls is not supported: set tls.client.enabled instead" }}{{ end }}
 {{- $tls := (.tls).client }}
 {{- $auth := ($tls).auth | default "none" | toString | lower }}
-{{- if and ($tls).enabled (not (has $auth (list "none" "want" "need"))) }}{{ fail (print "tls.client.auth is " $tls.auth ": set it to none, want or need") }}{{ end }}
+{{- if and ($tls).enabled (not (has $auth (list "none" "want" "need"))) }}{{ fail (print "tls.client.auth has the unknown value " $tls.auth ": set it to none, want or need") }}{{ end }}
 {{- $auth }}
 {{- end }}
 

@@ -10,6 +10,7 @@ use super::CommandLine;
 /// The files that are not named after their commands. Files without a command may name only global options.
 const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("bucket", &["backups"]),
+    ("by_pod", &["restore"]),
     ("checks", &["take-over"]),
     ("claim", &["backups"]),
     ("command", &["restore"]),
@@ -36,6 +37,8 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("until", &["restore"]),
     ("write", &["set", "rm"]),
 ];
+/// In these files, a string that begins with an option is an argument of `zkd`.
+const STARTING_PODS: &[&str] = &["by_pod", "volumes"];
 /// The rest of a line after one of these belongs to another program.
 const OTHER_PROGRAMS: &[&str] = &[
     "task.command",
@@ -72,6 +75,7 @@ fn unknown_names(stem: &str, code: &str) -> Vec<String> {
     let mut unknown = Vec::new();
     for line in code.lines().filter(|line| !line.trim_start().starts_with("// ")) {
         let line = OTHER_PROGRAMS.iter().fold(line, |line, program| line.split(program).next().unwrap());
+        let line = if STARTING_PODS.contains(&stem) { line.split("\"--").next().unwrap() } else { line };
         let mut commands: Vec<_> = names.iter().filter_map(|name| zke.find_subcommand(name)).collect();
         let mut group: Option<&Command> = None;
         for word in line.split(|one: char| !one.is_alphanumeric() && !"-_".contains(one)) {

@@ -63,7 +63,7 @@ pub async fn on_any(
         volumes.iter().map(|volume| volume.pod_for(&ensemble.set, task)).collect::<Result<Vec<_>>>()?;
     let advice = |fault: Fault<'_>| match fault {
         Fault::Command(message) if message.contains("Usage:") => {
-            "\nUpgrade the release to the version of zke first"
+            "\nUpgrade the release first: its image is older than this program"
         }
         _ => "",
     };

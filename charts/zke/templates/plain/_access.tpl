@@ -26,7 +26,7 @@ The part of "zke.translation" for logins and TLS. A value for security acts or i
 {{- if and (not $hasLogins) (or $isRequired (eq (toString $values.allowAnonymousLogin) "false")) }}
   {{- fail "the values require authentication, but no client could log in: set auth.client.enabled, with clientUser or serverUsers" }}
 {{- else if $isRequired }}
-  {{- $_ := merge $access.settings (dict "enforce.auth.enabled" "true" "enforce.auth.schemes" "sasl,x509") }}
+  {{- $_ := merge $access.settings (dict "enforce.auth.enabled" "true" "enforce.auth.schemes" (empty $auth.usersSecretRef | ternary "x509" "sasl")) }}
 {{- end }}
 {{- if and $access.sources (regexMatch "^0[.][0-4][.]" (toString (.own.version | default .spec.version))) }}
   {{- fail "logins and TLS without the operator need zkd 0.5.0 or later: remove image.tag" }}
@@ -61,6 +61,9 @@ networkPolicy.enabled is false, so every pod in the cluster can read and change 
     {{- if $isJava }}
       {{- $file = get $tls (print "existingSecret" (title $store) "storeKey") | default (print "zookeeper." $store "store.jks") }}
       {{- $key := and $tls.passwordsSecretName (get $tls (print "passwordsSecret" (title $store) "storeKey")) | default (print $store "store-password") }}
+      {{- if and (eq $store "key") (not (or $tls.passwordsSecretName $tls.keystorePassword)) }}
+        {{- fail (print "cannot open the Java key store in Secret " $secret ": set tls.client.passwordsSecretName or tls.client.keystorePassword") }}
+      {{- end }}
       {{- if or $tls.passwordsSecretName (get $tls (print $store "storePassword")) }}
         {{- include "zke.plain.accessFile" (list $access (print $prefix "passwordPath") ($tls.passwordsSecretName | default (print $name "-client-tls-pass")) $key) }}
       {{- end }}

@@ -24,9 +24,12 @@ persistence.enabled is false, so the data is in emptyDir volumes. It is lost whe
   {{- if $isOff }}
     {{- $volumes = append $volumes (dict "name" $name "emptyDir" dict) }}
   {{- else if and $.isDropIn $asked.existingClaim }}
-    {{- if gt (int $.spec.replicas) 1 }}{{ fail (print "several members cannot share the claim " $asked.existingClaim ": set replicaCount to 1, or remove existingClaim") }}{{ end }}
+    {{- if gt (int $.spec.replicas) 1 }}{{ fail (print "several members cannot share the claim " $asked.existingClaim ": set replicaCount to 1. For more members, restore a backup into a release without existingClaim") }}{{ end }}
     {{- $volumes = append $volumes (dict "name" $name "persistentVolumeClaim" (dict "claimName" $asked.existingClaim)) }}
   {{- else }}
+    {{- if and $.isDropIn (not (regexMatch "^([0-9.]+[MGT]i?|[0-9]{8,})$" ($asked.size | default "8Gi" | toJson | trimAll "\""))) }}
+      {{- fail (print "cannot use " $asked.size " as the size of the claims " $name ": in persistence, write a size such as 8Gi") }}
+    {{- end }}
     {{- $spec := pick $storage "storageClassName" }}
     {{- $_ := set $spec "accessModes" (and $.isDropIn $persistence.accessModes | default (list "ReadWriteOnce")) }}
     {{- $_ := set $spec "resources" (dict "requests" (dict "storage" ($asked.size | default "8Gi"))) }}

@@ -13,6 +13,10 @@ metrics.serviceMonitor is ignored: the cluster does not know PodMonitors.
 {{- if and (kindIs "map" .values.updateStrategy) .values.updateStrategy.rollingUpdate }}
 updateStrategy.rollingUpdate is ignored: all members are updated, one at a time.
 {{- end }}
+{{- if not (has .spec.server.logging.level (list "error" "warn" "info" "debug" "trace")) }}
+logLevel is ignored: set it to ERROR, WARN, INFO, DEBUG or TRACE.
+  {{- $_ := set .spec.server.logging "level" "info" }}
+{{- end }}
 {{- $preset := toString (.values.resourcesPreset | default "none") }}
 {{- if and .isDropIn (ne $preset "none") (not (or .spec.resources .own.resources)) }}
   {{- $sizes := get .plain.presets $preset | required (print "resourcesPreset is " $preset ": set it to none, " (keys .plain.presets | sortAlpha | join ", ")) }}
@@ -33,7 +37,7 @@ updateStrategy.rollingUpdate is ignored: all members are updated, one at a time.
   {{- else if kindIs "map" $rule }}
     {{- fail (print "ensemble.spec." $path " must be an object") }}
   {{- else if not $rule }}
-    {{- if $isRefused }}{{ include "zke.needsOperator" (print "ensemble.spec." $path) }}{{ end }}
+    {{- if $isRefused }}{{ include "zke.needsOperator" (print "ensemble.spec." $path (contains "." $path | ternary " is misspelled, or" "")) }}{{ end }}
 ensemble.spec.{{ $path }} is ignored: there is no such field.
     {{- $_ := unset (last $) $key }}
   {{- else if and (kindIs "slice" $rule) (not (has (toString $value) $rule)) }}

@@ -22,12 +22,23 @@ pub fn advice(set: &Value, pods: &[Value]) -> Option<String> {
             stuck.join(" ")
         ));
     }
+    if let Some((pod, reason)) = pods.iter().find_map(|pod| Some((name_of(pod), waiting_reason(pod)?))) {
+        return Some(format!(
+            "{pod} does not run ({reason}). For the cause, see kubectl describe pod {pod}, and its logs"
+        ));
+    }
     let has_proxy = |pod: &Value| {
         ["containers", "initContainers"]
             .iter()
             .any(|list| !named(&pod["spec"][list], "linkerd-proxy").is_null())
     };
     pods.iter().any(has_proxy).then(|| "Linkerd has injected its proxy, so the NetworkPolicy blocks clients in the mesh: add linkerd.io/inject: disabled to podAnnotations".to_owned())
+}
+
+fn waiting_reason(pod: &Value) -> Option<&str> {
+    let (status, state) = (&pod["status"], &named(&pod["status"]["containerStatuses"], "zkd")["state"]);
+    let reason = state["waiting"]["reason"].as_str().or(state["terminated"]["reason"].as_str());
+    reason.or(status["phase"].as_str().filter(|phase| *phase == "Pending"))
 }
 
 #[cfg(test)]
@@ -46,5 +57,7 @@ mod tests {
         assert_eq!(advice(&set, &pods[1..]), None);
         pods[1]["spec"] = json!({"initContainers": [{"name": "linkerd-proxy"}]});
         assert!(advice(&set, &pods[1..]).unwrap().contains("linkerd.io/inject"));
+        pods[2]["status"]["phase"] = json!("Pending");
+        assert!(advice(&set, &pods[1..]).unwrap().starts_with("zk-2 does not run (Pending)"));
     }
 }

@@ -71,10 +71,11 @@ pub async fn subtree(
     target: &Target<'_>,
     ensemble: &Unmanaged,
     asked: &Restore,
+    token: &str,
     options: &[&str],
 ) -> Result<Report> {
     let source = Source::of(target, ensemble, asked).await?;
-    let options = options.iter().chain(&["--socket", SOCKET]).map(|text| (*text).to_owned());
+    let options = options.iter().copied().chain(["--token", token, "--socket", SOCKET]).map(str::to_owned);
     volumes::at_a_member(
         target,
         ensemble,

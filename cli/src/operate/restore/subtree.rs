@@ -18,13 +18,17 @@ pub async fn run(target: &Target<'_>, asked: &Restore, path: &str, format: Forma
         let token = fresh_name("restore");
         let switches =
             [asked.subtree.overwrite.then_some("--overwrite"), asked.dry_run.then_some("--dry-run")];
-        let options: Vec<_> =
-            ["--path", path, "--token", &token].into_iter().chain(switches.into_iter().flatten()).collect();
+        let options: Vec<_> = ["--path", path].into_iter().chain(switches.into_iter().flatten()).collect();
         let report = match &target.unmanaged {
-            Some(ensemble) => json!(by_pod::subtree(target, ensemble, asked, &options).await?),
+            Some(ensemble) => json!(by_pod::subtree(target, ensemble, asked, &token, &options).await?),
             None => {
                 let socket = target.place.socket(data_dir(target.place)?);
-                asked.by_zkd(target.place, |zkd| zkd.args(options).arg("--socket").arg(socket)).await?.0
+                asked
+                    .by_zkd(target.place, |zkd| {
+                        zkd.args(options).args(["--token", &token, "--socket"]).arg(socket)
+                    })
+                    .await?
+                    .0
             }
         };
         return print(&token, &subtree_of(report)?, asked, format);

@@ -78,7 +78,7 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     let restore = "zke restore pvc://vault --latest --in-place --yes";
     tenant.run(&format!(
         "zke set /kept spoiled; {restore} &
-        until [[ $(kubectl get pods --output=jsonpath={{..command}}) == *empty* ]]; do kill -0 $!; sleep 0.2; done; kill -9 $!"
+        until kubectl get pods --output=jsonpath={{..command}} | grep -q empty; do kill -0 $!; sleep 0.2; done; kill -9 $!"
     ))?;
     expect_refusal(tenant.run("zke status"), "run it again")?;
     expect_refusal(tenant.helm(WITH_LOG), "run it again")?;
@@ -140,7 +140,7 @@ fn zookeepers_volume_is_refused_until_it_is_imported_and_one_volume_is_enough_to
     expect_data(&tenant, "imported")?;
 
     tenant.run(&format!(
-        "zke set /kept newer; kubectl delete pvc/data-{NAME}-{{0,2}} --wait=false; kubectl delete pod --all"
+        "zke set /kept newer; kubectl delete pvc data-{NAME}-0 data-{NAME}-2 --wait=false; kubectl delete pod --all"
     ))?;
     tenant.wait_for_log(0, "zke recover")?;
     let said = tenant.run(&block(&tenant, "Recover a lost majority", "sh")?)?;
