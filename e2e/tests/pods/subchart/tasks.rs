@@ -9,11 +9,11 @@ use zke_e2e::ensemble::Ensemble;
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{blocks, section};
 
-use super::tenant::{NAME, Tenant};
+use super::tenant::{IMAGE, NAME, Tenant};
 use super::{expect_refusal, run_application};
 
 const TASKS: &str = "Import Bitnami's data";
-const WITH_LOG: &str = "--set zookeeper.dataLogDir=/log,zookeeper.persistence.dataLogDir.size=1Gi";
+const OWN_VALUES: &str = "--set zookeeper.dataLogDir=/log,zookeeper.persistence.dataLogDir.size=1Gi,global.imageRegistry=registry.example.com";
 
 /// Returns the first block of a language in a section of the pages.
 fn block(tenant: &Tenant<'_>, heading: &str, language: &str) -> Result<String> {
@@ -65,7 +65,8 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     let scenario = Scenario::open("subchart-move")?;
     let tenant = Tenant::of(&scenario)?;
     create_claim(&scenario, "vault")?;
-    tenant.install(WITH_LOG)?;
+    scenario.cluster.tag(IMAGE, &IMAGE.replace("ghcr.io", "registry.example.com"))?;
+    tenant.install(OWN_VALUES)?;
     let said = tenant.run("zke create /kept saved; zke backup --to pvc://vault; zke rm /kept")?;
     let path = archive_path(&said)?;
     tenant.run(&format!("zke restore pvc://vault/{path} --path /kept"))?;
@@ -78,17 +79,17 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     let restore = "zke restore pvc://vault --latest --in-place --yes";
     tenant.run(&format!(
         "zke set /kept spoiled; {restore} &
-        until kubectl get pods --output=jsonpath={{..command}} | grep -q empty; do kill -0 $!; sleep 0.2; done; kill -9 $!"
+        until kubectl get pods --output=jsonpath={{..containers}} | grep -q 'empty.*registry.example.com'; do kill -0 $!; sleep 0.2; done; kill -9 $!"
     ))?;
     expect_refusal(tenant.run("zke status"), "run it again")?;
-    expect_refusal(tenant.helm(WITH_LOG), "run it again")?;
+    expect_refusal(tenant.helm(OWN_VALUES), "run it again")?;
     tenant.run(restore)?;
     expect_data(&tenant, "saved")?;
-    expect_refusal(tenant.helm(&format!("{WITH_LOG},zookeeper.persistence.size=2Gi")), "--cascade=orphan")?;
-    tenant.helm(&format!("{WITH_LOG},zookeeper.persistence.size=1024Mi,zookeeper.replicaCount=0"))?;
+    expect_refusal(tenant.helm(&format!("{OWN_VALUES},zookeeper.persistence.size=2Gi")), "--cascade=orphan")?;
+    tenant.helm(&format!("{OWN_VALUES},zookeeper.persistence.size=1024Mi,zookeeper.replicaCount=0"))?;
     tenant.wait_for_members(0)?;
     expect_refusal(tenant.run("zke status"), "is stopped")?;
-    tenant.install(WITH_LOG)?;
+    tenant.install(OWN_VALUES)?;
 
     tenant.run("zke set /kept moved")?;
     let said = tenant.run(&block(&tenant, "Move to the operator", "sh")?)?;
