@@ -13,9 +13,7 @@
 {{- $container := include "zke.plain.container" . | fromYaml }}
 {{- range list "env" "ports" "volumeMounts" }}{{ $_ := set $server . (concat (get $container .) (get $server . | default list)) }}{{ end }}
 
-{{- /* Some volumes ignore fsGroup, so those of Bitnami's chart need its user. */}}
-{{- $id := include "zke.isDropIn" $root | empty | ternary 10001 1001 }}
-{{- $ids := dict "runAsUser" $id "runAsGroup" $id "fsGroup" $id }}
+{{- $ids := dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 }}
 {{- $context := include "zke.securityContext" (list $root $ids) | fromJson }}
 {{- /* With SELinux, the pod of a backup can mount the claim of a running member only if it has the same level. */}}
 {{- if $context.runAsUser }}
