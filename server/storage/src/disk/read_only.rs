@@ -1,6 +1,6 @@
 //! A directory that is only read. Nothing in it is changed, and no lock file is created.
 //!
-//! It may be a copy, or mounted read-only. A directory that a running process uses is refused,
+//! It may be a copy, or mounted read-only. A directory that a running process uses is normally refused,
 //! since its files would be read at different moments. Root follows only its own [`links`].
 
 use std::fs::{File, TryLockError};
@@ -28,18 +28,24 @@ impl ReadOnlyDisk {
     /// [`StorageError::InUse`] if a process uses it, [`StorageError::Io`] if it cannot be read.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
         let shown = path.display().to_string();
-        let handle = links::open_directory(path)
-            .map_err(|source| StorageError::io("open the directory", &shown, source))?;
+        let Self { handle, .. } = Self::beside_server(path)?;
         let lock = match links::open_file_in(&handle, LOCK.as_ref()) {
             Ok(lock) => Some(lock),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(source) => return Err(StorageError::io("open the lock file in", &shown, source)),
         };
         match lock.as_ref().map(File::try_lock_shared) {
-            None | Some(Ok(())) => Ok(Self { handle: Arc::new(handle), _lock: lock.map(Arc::new) }),
+            None | Some(Ok(())) => Ok(Self { handle, _lock: lock.map(Arc::new) }),
             Some(Err(TryLockError::WouldBlock)) => Err(StorageError::InUse { directory: shown }),
             Some(Err(TryLockError::Error(source))) => Err(StorageError::io("lock", &shown, source)),
         }
+    }
+
+    /// Opens `path` without its lock. The caller must know that its server appends no entries, as without a quorum.
+    pub fn beside_server(path: &Path) -> Result<Self, StorageError> {
+        let handle = links::open_directory(path)
+            .map_err(|source| StorageError::io("open the directory", &path.display().to_string(), source))?;
+        Ok(Self { handle: Arc::new(handle), _lock: None })
     }
 }
 

@@ -7,7 +7,7 @@ use zke_backups::Location;
 use zke_backups::history::{PLAUSIBLE_EPOCH_MAX, epoch_above};
 use zke_consensus::{OldSessions, PeerNode, load_archive, stage_recovery};
 use zke_report::MemberData;
-use zke_storage::{DiskState, Identity, LogId, SnapshotStore};
+use zke_storage::{DiskState, Identity, LogId, ReadOnlyDisk, SnapshotStore};
 
 use super::archive_file::Input;
 use super::restore::because;
@@ -59,7 +59,7 @@ impl InPlace {
                 Ok(Report::succeeded("it is empty".to_owned()))
             }
             Step::Reach => {
-                directories.read().map_err(|error| storage(&error))?;
+                ReadOnlyDisk::beside_server(&directories.data).map_err(|error| storage(&error))?;
                 Ok(Report::succeeded("it can be read".to_owned()))
             }
             Step::Show => match member_data(&directories) {
@@ -67,6 +67,8 @@ impl InPlace {
                 Ok(member_data) => {
                     Ok(Report { member_data, ..Report::succeeded("its data is intact".to_owned()) })
                 }
+                // Such a volume may have the newest data.
+                Err(InspectError::Storage(error)) if error.damage().is_none() => Err(storage(&error)),
                 Err(flaw) => Ok(Report::succeeded(format!("its data cannot be used: {flaw}"))),
             },
             Step::Empty => {
@@ -79,7 +81,8 @@ impl InPlace {
 }
 
 fn member_data(directories: &Directories) -> Result<Option<MemberData>, InspectError> {
-    let (disk, log_disk) = directories.read()?;
+    let disk = ReadOnlyDisk::beside_server(&directories.data)?;
+    let log_disk = ReadOnlyDisk::beside_server(directories.log.as_ref().unwrap_or(&directories.data))?;
     let has_data =
         |it: &Identity| matches!(it.state, DiskState::Joining | DiskState::Member | DiskState::Recovering);
     let Some(identity) = Identity::load(&disk)?.filter(has_data) else { return Ok(None) };
