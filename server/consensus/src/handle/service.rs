@@ -118,9 +118,8 @@ async fn introduce(member: MemberHandle<TokioRuntime>) {
             sleep(INTRODUCTION_INTERVAL).await;
         }
     };
-    let membership = core.membership();
-    let others = membership.nodes().filter(|(id, _)| **id != core.member.id().0);
-    let calls: Vec<_> = others.map(|(id, node)| call(MemberId(*id), node.clone())).collect();
+    let others = member.members().await.into_iter().filter(|(id, _)| *id != core.member.id());
+    let calls: Vec<_> = others.map(|(id, node)| call(id, node)).collect();
     join_all(calls).await;
 }
 
@@ -178,12 +177,10 @@ impl Service {
     /// Records the source of an accepted stream, if its sender is configured at an address of the member `name`.
     fn learn(&self, name: &str, metadata: &MetadataMap, source: SocketAddr) {
         let Some(address) = location::of_caller(metadata, source) else { return };
-        let (membership, addresses) = (self.member.parts.core.membership(), &self.member.parts.addresses);
-        let nodes = membership.nodes().filter(|(_, node)| node.name == name);
-        // A joining disk has no membership yet.
-        if addresses.is_in_file(name, address)
-            || nodes.flat_map(|(_, node)| addresses.places(node)).any(|place| place.address == address)
-        {
+        let (core, addresses) = (&self.member.parts.core, &self.member.parts.addresses);
+        // The transport learns only about names that it has been told, and the last check may be older than this member.
+        let places = addresses.record(core.membership(), core.member.id());
+        if places.iter().any(|place| place.name == name && place.address == address) {
             addresses.learn(address, source);
         }
     }

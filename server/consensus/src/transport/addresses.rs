@@ -130,10 +130,6 @@ impl<R> Addresses<R> {
         self.book.reached.lock().get(name).is_some_and(|address| self.book.of_file.get(name) == Some(address))
     }
 
-    pub(crate) fn is_in_file(&self, name: &str, address: &str) -> bool {
-        self.book.of_file.get(name).is_some_and(|listed| listed == address)
-    }
-
     /// All addresses at which `to` may be.
     pub fn places(&self, to: &PeerNode) -> Vec<PeerNode> {
         self.book.places(to)
@@ -155,10 +151,19 @@ impl<R> Addresses<R> {
 impl<R: AsyncRuntime> Addresses<R> {
     /// Announces the other members to the transport. A follower connects only to its leader, so it would otherwise
     /// resolve the other names first during an election.
-    pub fn record(&self, membership: RaftStoredMembership, own: MemberId) {
+    ///
+    /// Returns their addresses. A joining disk is not in its membership yet, so the servers of its file count too.
+    pub fn record(&self, membership: RaftStoredMembership, own: MemberId) -> Vec<PeerNode> {
         let others = membership.nodes().filter(|(id, _)| **id != own.0);
-        let places = others.flat_map(|(_, node)| self.places(node)).collect();
-        self.transport.prepare(places);
+        let mut places: Vec<PeerNode> = others.flat_map(|(_, node)| self.places(node)).collect();
+        if membership.get_node(&own.0).is_none() {
+            let listed = self.book.of_file.iter().filter(|(_, address)| !is_unspecified(address));
+            places.extend(
+                listed.map(|(name, address)| PeerNode { name: name.clone(), address: address.clone() }),
+            );
+        }
+        self.transport.prepare(places.clone());
+        places
     }
 
     /// Returns the hosts of all servers in the file and in the membership, without wildcard addresses.
