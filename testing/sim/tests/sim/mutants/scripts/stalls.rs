@@ -31,14 +31,14 @@ fn the_clients_of_a_member_that_is_cut_off_can_move_in_time() {
             let third = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()) / 3);
             world.sleep(third).await;
             world.cut_off(member);
-            let lease = Duration::from_millis(1_340);
-            world.sleep(lease).await;
+            // The lease began up to one interval of its renewals before the cut, or at a leader a little after it.
+            let (lease, later) = (Duration::from_millis(1_340), Duration::from_millis(200));
+            world.sleep(lease + later).await;
             assert!(client.send(&[Request::Ping]).await);
-            // The lease began up to one interval of its renewals before the cut, or at a leader up to 200 ms after it.
             let (hold, interval) = (third.min(Duration::from_secs(10) - lease), Duration::from_millis(400));
-            assert!(!client.closes_within(hold - interval).await, "seed {seed}: closed too early");
+            assert!(!client.closes_within(hold - interval - later).await, "seed {seed}: closed too early");
             assert!(
-                client.closes_within(interval + Duration::from_millis(200)).await,
+                client.closes_within(interval + later).await,
                 "SES: seed {seed}: not closed in time, or not silently"
             );
             world.sleep(third - interval).await;
