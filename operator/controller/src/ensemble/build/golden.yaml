@@ -252,7 +252,7 @@ kind: StatefulSet
 metadata:
   annotations:
     zkensemble.dev/claims: "[\"5Gi\",\"fast\",{},{\"team\":\"orders\"}]"
-    zkensemble.dev/template: shop-template-11fd63d6fcae97a8
+    zkensemble.dev/template: shop-template-bd93a68b62ce5905
   labels:
     app.kubernetes.io/instance: shop
     app.kubernetes.io/managed-by: zke-operator
