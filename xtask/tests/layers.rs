@@ -34,7 +34,7 @@ const RULES: [(&str, Rules); 8] = [
     }),
     ("server/daemon/src/lib.rs", Rules {
         layers: &[
-            "files", "config", "process sockets tls", "access membership", "daemon existing_data", "follow",
+            "files", "config", "process sockets tls", "access membership", "existing_data", "chart", "daemon", "follow",
             "monitoring", "admin ports", "start",
         ],
         exceptions: &[],

@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use crate::member::Member;
-use crate::membership::chart_lists::Lists;
 use crate::options::Options;
 use crate::proposals::Proposals;
 use crate::raft::message_batching::SharedFollowers;
@@ -49,7 +48,6 @@ pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) flushes: Arc<Flushes>,
     pub(crate) checks: Checks<R>,
     pub(crate) options: Options,
-    pub(crate) chart_lists: Mutex<Lists>,
     /// Notified when the process must restart because its disk now belongs to a different member, or has a
     /// conflicting history.
     pub(crate) restart: Notify,
@@ -67,7 +65,6 @@ impl<R: AsyncRuntime> Core<R> {
         options: Options,
     ) -> Core<R> {
         Core {
-            chart_lists: Mutex::default(),
             server_metrics: ServerMetrics::of(raft.server_metrics()),
             raft,
             member,

@@ -134,8 +134,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             space.clone(),
         );
         let link = Arc::new(link);
-        let reconciler =
-            Reconciler { core: core.clone(), leadership: leadership.clone(), addresses: addresses.clone() };
+        let reconciler = Reconciler {
+            core: core.clone(),
+            leadership: leadership.clone(),
+            addresses: addresses.clone(),
+            promises: parts.promises.clone(),
+        };
 
         let linking = link.clone();
         detach::<R>(async move { linking.run().await });

@@ -26,7 +26,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let (me, lines) = (core.member.name(), file::lines(first));
         let request = FoundingRequest::Announce(lines.clone()).encode();
         loop {
-            core.chart_lists.lock().record(me, &lines, core.clock.boot_ms());
+            self.parts.promises.chart_lists.lock().record(me, &lines, core.clock.boot_ms());
             let members = self.status().members;
             let nodes = members.values().cloned().chain(first.iter().map(PeerNode::of));
             let mut others: BTreeMap<String, PeerNode> =

@@ -18,6 +18,7 @@ use crate::membership::config_index;
 use crate::membership::configuration::disks::{self, BlankDisks, Finding};
 use crate::membership::configuration::plan::{self, Change, MemberView};
 use crate::membership::configuration::{file, same_lines, shown};
+use crate::membership::promises::Promises;
 use crate::options::Configured;
 use crate::raft::sync_tracker::SAMPLE_INTERVAL_MS;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
@@ -32,6 +33,7 @@ pub(crate) struct Reconciler<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) leadership: Arc<Leadership<R>>,
     pub(crate) addresses: Arc<Addresses<R>>,
+    pub(crate) promises: Arc<Promises>,
 }
 
 impl<R: AsyncRuntime> Reconciler<R> {
@@ -118,7 +120,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             return Ok(());
         };
         let present: Vec<Server> = configuration.servers().cloned().collect();
-        let Some(servers) = self.core.chart_lists.lock().resized(&present, now_ms) else { return Ok(()) };
+        let Some(servers) = self.promises.chart_lists.lock().resized(&present, now_ms) else { return Ok(()) };
         let voters = servers.iter().filter(|server| server.role == Role::Participant).count();
         tracing::info!(
             servers = servers.len(),

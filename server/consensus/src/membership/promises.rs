@@ -12,6 +12,7 @@ use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Role;
 
 use crate::core::Core;
+use crate::membership::chart_lists::Lists;
 use crate::membership::founding::{Answer, FoundingRequest, Record};
 use crate::membership::probe::ProbeAnswer;
 use crate::options::{Configured, Options};
@@ -25,6 +26,8 @@ type Persist = Box<dyn Fn(&[u8]) -> Result<(), StorageError> + Send + Sync>;
 pub(crate) struct Promises {
     record: Mutex<Record>,
     keep: Persist,
+    /// What the servers have announced with their questions. It is not stored.
+    pub(crate) chart_lists: Mutex<Lists>,
 }
 
 impl Promises {
@@ -45,7 +48,11 @@ impl Promises {
         });
         let record = record.map_or_else(|| Record::new(identity.member), |record| record.of(identity.member));
         let disk = disk.clone();
-        Ok(Promises { record: Mutex::new(record), keep: Box::new(move |content| file::save(&disk, content)) })
+        Ok(Promises {
+            chart_lists: Mutex::default(),
+            record: Mutex::new(record),
+            keep: Box::new(move |content| file::save(&disk, content)),
+        })
     }
 
     pub(crate) fn record(&self) -> Record {
@@ -77,7 +84,7 @@ impl Promises {
         from: &str,
     ) -> Result<Answer, StorageError> {
         if let FoundingRequest::Announce(lines) = &question {
-            core.chart_lists.lock().record(from, lines, core.clock.boot_ms());
+            self.chart_lists.lock().record(from, lines, core.clock.boot_ms());
         }
         let identity = core.member.identity();
         let record = match identity.ensemble {
