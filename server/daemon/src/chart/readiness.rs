@@ -29,7 +29,7 @@ pub(crate) struct Readiness {
     /// What has been found for long enough.
     finding: Mutex<Finding>,
     has_reached_all: AtomicBool,
-    /// Whether the ensemble has had no more voters than the list. It has more again when it grows.
+    /// Set once the ensemble has at most as many voters as the list. It stays set, so growth does not make the pod unready.
     has_shrunk: AtomicBool,
 }
 
