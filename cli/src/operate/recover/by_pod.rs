@@ -66,9 +66,17 @@ pub async fn run(target: &Target<'_>, ensemble: &Unmanaged, asked: &Recover, for
             ])
         });
     }
-    if target.survey().await.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|summary| summary.serving)) {
-        return Err(Exit::Conflict
-            .because("nothing was changed: the ensemble serves again, so no recovery is needed"));
+    for (_, answer) in target.survey().await {
+        match answer {
+            Ok(summary) if summary.serving => {
+                return Err(Exit::Conflict
+                    .because("nothing was changed: the ensemble serves again, so no recovery is needed"));
+            }
+            Err(error) if Exit::of(&error) == Exit::Denied => {
+                return Err(error.context("nothing was changed, because the members may still serve"));
+            }
+            _ => {}
+        }
     }
     let fill = volumes::task(survivor, "recover", &["--accept-data-loss"], Use::Write);
     result["ensembleID"] =
