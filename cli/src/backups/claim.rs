@@ -110,7 +110,9 @@ async fn models(cluster: &Cluster, place: &ConnectOptions, name: &str) -> Result
 pub fn expect_no_member(name: &str, claim: &Value) -> Result<()> {
     let label = |key: &str| claim["metadata"]["labels"][key].as_str();
     // With `ensemble.dropIn`, the claims have only the labels of Bitnami's chart.
-    let is_drop_in = name.starts_with("data-") && label("app.kubernetes.io/component") == Some("zookeeper");
+    let has_ordinal = name.rsplit('-').next().is_some_and(|last| last.parse::<u8>().is_ok());
+    let is_drop_in =
+        name.starts_with("data-") && has_ordinal && label("app.kubernetes.io/component") == Some("zookeeper");
     if is_drop_in || safety::is_member_claim(label) {
         return Err(
             Exit::Usage.because(format!("{name} is the claim of a member: name the claim with the backups"))
