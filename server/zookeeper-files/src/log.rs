@@ -107,6 +107,10 @@ fn holds_record(bytes: &[u8]) -> bool {
     /// The maximum number of possible records to check. Each needs a checksum calculation. The remains of an incomplete
     /// record contain very few.
     const CANDIDATES_MAX: usize = 100;
+    // Megabytes of padding are skipped faster in blocks.
+    const ZEROS: [u8; 4096] = [0; 4096];
+    let padding = bytes.rchunks(ZEROS.len()).take_while(|chunk| **chunk == ZEROS).count() * ZEROS.len();
+    let bytes = &bytes[..bytes.len() - padding];
     let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else { return false };
     let candidates = (0..=last).filter_map(|begin| framed(&bytes[begin..=last]));
     // The checksum has 32 bits, in a field of 64.

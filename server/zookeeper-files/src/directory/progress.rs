@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -12,6 +13,9 @@ use super::{DirectoryError, unreadable};
 /// The number of bytes between two reports.
 const PROGRESS_EVERY_BYTES: u64 = 16 << 20;
 
+/// The padding that is kept. A partly written record of the largest request ends within it, so it does not look like a cut file.
+const PADDING_BYTES_MAX: u64 = zke_wire::FrameDecoder::REQUEST_LEN_MAX as u64 + (1 << 20);
+
 /// The part of a file that was read so far.
 #[derive(Debug)]
 pub struct Progress<'a> {
@@ -20,10 +24,30 @@ pub struct Progress<'a> {
     pub file_bytes: u64,
 }
 
+/// Reads a log without the end of its padding, of which ZooKeeper writes up to 64 MiB.
 pub(super) fn read(path: &Path, progress: &mut dyn FnMut(Progress<'_>)) -> Result<Bytes, DirectoryError> {
-    let mut bytes = Vec::new();
-    ProgressReader::open(path, progress)?.read_to_end(&mut bytes).map_err(unreadable(path))?;
-    Ok(bytes.into())
+    let file = ProgressReader::open(path, progress)?;
+    let read = || {
+        let len = file.file_bytes.min(end_of_data(&file.file, file.file_bytes)? + PADDING_BYTES_MAX);
+        let mut bytes = Vec::new();
+        bytes.try_reserve_exact(usize::try_from(len).unwrap_or(usize::MAX))?;
+        file.take(len).read_to_end(&mut bytes).map(|_| bytes.into())
+    };
+    read().map_err(unreadable(path))
+}
+
+/// Returns an offset after which the file has only zeros.
+fn end_of_data(file: &File, mut end: u64) -> io::Result<u64> {
+    const CHUNK_BYTES: usize = 64 << 10;
+    let (zeros, mut chunk) = (vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]);
+    while let Some(begin) = end.checked_sub(CHUNK_BYTES as u64) {
+        file.read_exact_at(&mut chunk, begin)?;
+        if chunk != zeros {
+            break;
+        }
+        end = begin;
+    }
+    Ok(end)
 }
 
 /// Opens a regular file, or a link to one. A device may have no end, and opening a pipe may block forever.
