@@ -11,6 +11,7 @@ pub mod dev;
 mod image_volumes;
 mod official_image;
 mod other_images;
+mod server_lists;
 mod start_scripts;
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::image_volumes::{self, DATA_VOLUME, LOG_VOLUME, OTHER_IMAGES, log_is_in};
-use super::other_images::{self, KAFKA_OPTS, OtherImages, SERVER_IDS};
+use super::other_images::{self, CONFLUENT_SERVERS, KAFKA_OPTS, OtherImages, SERVER_IDS};
 use super::secrecy::KeyFilter;
 use super::settings::{Origin, Settings};
 use super::zoo_cfg::{self, Trusted};
-use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, start_scripts};
+use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, server_lists, start_scripts};
 
 /// Each variable with its key, and with the image's default if it differs from that of zkd.
 const KEYS: [(&str, &str, Option<&str>); 11] = [
@@ -67,7 +67,6 @@ impl Variables {
         let file = Path::new(self.get("ZOO_CONF_DIR").unwrap_or("/conf")).join("zoo.cfg");
         let has_file = match read_text(&file) {
             Err(ConfigError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {
-                self.refuse_list_of_hosts()?;
                 self.add_to(settings);
                 false
             }
@@ -116,9 +115,12 @@ impl Variables {
                 settings.add_line(name, &format!("{key}={value}"));
             }
         }
-        for name in LINES {
-            settings.add_lines(name, self.words(name));
+        let list = if self.get("ZOO_SERVERS").is_some() { "ZOO_SERVERS" } else { CONFLUENT_SERVERS };
+        match self.get(list).and_then(server_lists::lines) {
+            Some(lines) => settings.add_lines(list, lines.iter().map(String::as_str)),
+            None => settings.add_lines("ZOO_SERVERS", self.words("ZOO_SERVERS")),
         }
+        settings.add_lines("ZOO_CFG_EXTRA", self.words("ZOO_CFG_EXTRA"));
     }
 
     fn add_port(&self, settings: &mut Settings) {
@@ -149,20 +151,6 @@ impl Variables {
         {
             settings.add_line("ZOO_SERVERS", "server.1=localhost:2888:3888");
         }
-    }
-
-    /// Refuses the format of Bitnami's and Confluent's images, with which each server would start alone and have its
-    /// own data.
-    fn refuse_list_of_hosts(&self) -> Result<(), ConfigError> {
-        let name = if self.get("ZOO_SERVERS").is_some() { "ZOO_SERVERS" } else { "ZOOKEEPER_SERVERS" };
-        let lists = self.words(name).filter(|word| !word.contains('='));
-        if lists.flat_map(|list| list.split([',', ';'])).filter(|host| host.contains(':')).count() < 2 {
-            return Ok(());
-        }
-        let problem = "cannot read this list of servers: write server.1=HOST:2888:3888;2181 server.2=… with spaces \
-                       between them into ZOO_SERVERS, and the number of this server into ZOO_MY_ID";
-        let origin = Origin::Variable { name: name.to_owned() };
-        Err(ConfigError::Refused { origin, problem: problem.to_owned() })
     }
 
     fn get(&self, name: &str) -> Option<&str> {
@@ -303,11 +291,17 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_hosts_does_not_start_separate_servers() {
+    fn a_list_of_hosts_describes_one_ensemble() {
         for list in ["a:2888:3888,b:2888:3888", "a:2888:3888::1 b:2888:3888::2", "a:2888:3888;b:2888:3888"] {
             for name in ["ZOO_SERVERS", "ZOOKEEPER_SERVERS"] {
-                let refusal = load(&[&format!("{name}={list}")], &[]).unwrap_err();
-                assert!(refusal.starts_with(name) && refusal.contains("write server.1=HOST"), "{refusal}");
+                let (config, warnings) = load(&[&format!("{name}={list}"), "ZOO_SERVER_ID=2"], &[]).unwrap();
+                let Ensemble::ZooCfg { my_id, servers, .. } = config.ensemble else {
+                    panic!("{name}={list}")
+                };
+                assert_eq!(
+                    (my_id.0, servers.len(), config.clients.unwrap().port, warnings),
+                    (2, 2, 2181, vec![])
+                );
             }
             load(&[SERVERS, &format!("ZOOKEEPER_SERVERS={list}")], &[]).unwrap();
         }

@@ -19,6 +19,7 @@ const PREFIXES: [&str; 3] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_"];
 const ANONYMOUS: &str = "ALLOW_ANONYMOUS_LOGIN";
 /// The variables with the number of this server.
 pub(super) const SERVER_IDS: [&str; 2] = ["ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID"];
+pub(super) const CONFLUENT_SERVERS: &str = "ZOOKEEPER_SERVERS";
 /// Bitnami's names that differ from their keys.
 const ALIASES: [(&str, &str); 6] = [
     ("ZOO_PORT_NUMBER", "clientPort"),
@@ -173,7 +174,7 @@ impl OtherImages {
                     found.push(Foreign::variable(name, "metricsProvider.httpPort", value))
                 }
                 ANONYMOUS if is_off(value) => found.push(Foreign::variable(name, name, value)),
-                METRICS => {}
+                METRICS | CONFLUENT_SERVERS => {}
                 _ if SERVER_IDS.contains(&name.as_str()) => {}
                 _ => {
                     let alias = ALIASES.iter().find(|(alias, _)| alias == name).map(|(_, key)| *key);
