@@ -489,6 +489,22 @@ pub struct RestartRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestartResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandBackRequest {
+    /// Without this, nothing is changed.
+    #[prost(bool, tag = "1")]
+    pub begins: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandBackResponse {
+    #[prost(bool, tag = "1")]
+    pub has_begun: bool,
+    #[prost(bool, tag = "2")]
+    pub is_done: bool,
+    /// The effects of the hand-back, or what it waits for.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowMessage {
     #[prost(string, tag = "1")]
@@ -1230,6 +1246,31 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("zkensemble.admin.v1.Admin", "Follow"));
             self.inner.unary(req, path, codec).await
         }
+        /// Checks, begins or reports the way back to the ZooKeeper that this ensemble has replaced in place.
+        pub async fn hand_back(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HandBackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HandBackResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zkensemble.admin.v1.Admin/HandBack",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zkensemble.admin.v1.Admin", "HandBack"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1416,6 +1457,14 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::FollowMessage>,
         ) -> std::result::Result<tonic::Response<super::FollowMessage>, tonic::Status>;
+        /// Checks, begins or reports the way back to the ZooKeeper that this ensemble has replaced in place.
+        async fn hand_back(
+            &self,
+            request: tonic::Request<super::HandBackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HandBackResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct AdminServer<T> {
@@ -2402,6 +2451,49 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FollowSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zkensemble.admin.v1.Admin/HandBack" => {
+                    #[allow(non_camel_case_types)]
+                    struct HandBackSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::HandBackRequest>
+                    for HandBackSvc<T> {
+                        type Response = super::HandBackResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HandBackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::hand_back(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HandBackSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

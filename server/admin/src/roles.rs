@@ -68,6 +68,7 @@ pub enum Method {
     Inspect,
     Restart,
     Follow,
+    HandBack,
 }
 
 impl StreamKind {
@@ -85,7 +86,7 @@ impl StreamKind {
 }
 
 impl Method {
-    pub const ALL: [Method; 21] = [
+    pub const ALL: [Method; 22] = [
         Method::Status,
         Method::LeaderStatus,
         Method::Bootstrap,
@@ -107,6 +108,7 @@ impl Method {
         Method::Inspect,
         Method::Restart,
         Method::Follow,
+        Method::HandBack,
     ];
 
     /// Returns the method that a gRPC request with this path calls. The variants have the names of `admin.proto`.
@@ -135,7 +137,7 @@ impl Role {
             Method::Status => &[Role::Operator, Role::Backup, Role::Restore],
             Method::Snapshot | Method::ReadLog | Method::ReportLogArchive => &[Role::Backup],
             Method::Restore | Method::RestoreSubtree => &[Role::Restore],
-            Method::Inspect | Method::Restart | Method::Follow => &[],
+            Method::Inspect | Method::Restart | Method::Follow | Method::HandBack => &[],
             Method::LeaderStatus
             | Method::Bootstrap
             | Method::CloseConnections

@@ -95,6 +95,10 @@ pub struct Config {
     /// `zke.helmChart`: whether the chart runs this server without the operator. Its `dataDir` is then a folder at the
     /// root of a volume, and the number of servers is fixed.
     pub is_in_chart: bool,
+    /// `zke.replaceZooKeeper`: whether this server continues with the files of ZooKeeper on its volume.
+    pub replaces_zookeeper: bool,
+    /// `zke.firstStartNeedsAll`, which the two settings above imply: whether a new ensemble waits for all participants.
+    pub first_start_needs_all: bool,
     /// `zke.maxStopDelayMs`: the longest time for which a server of the chart delays its stop.
     pub stop_delay_max: Duration,
     /// `zke.adminSocket`: see [`Config::admin_socket`].

@@ -251,6 +251,19 @@ fn finish(
     let follow = Followed::take(settings)?;
     let client_options = take_client_options(settings, &security, &ensemble)?;
     let Live { log_filter, max_client_cnxns, four_letter_words } = Live::take(settings, &client_options)?;
+    if let Some(swap) = settings.get("zke.replaceZooKeeper").filter(|_| follow.is_some())
+        && swap.bool()?
+    {
+        return Err(
+            swap.refused("zke.follow is another way to move from ZooKeeper: remove one of the two settings")
+        );
+    }
+    let mut is_on = |key| match ensemble {
+        Ensemble::Managed(_) => Ok(false),
+        _ => settings.take_as(key, Setting::bool).map(Option::unwrap_or_default),
+    };
+    let (is_in_chart, replaces_zookeeper) = (is_on("zke.helmChart")?, is_on("zke.replaceZooKeeper")?);
+    let first_start_needs_all = is_on("zke.firstStartNeedsAll")? || is_in_chart || replaces_zookeeper;
     Ok(Config {
         data_dir: directories.data,
         log_dir: directories.log,
@@ -272,8 +285,9 @@ fn finish(
         standalone_enabled: settings.take_as("standaloneEnabled", Setting::bool)?.unwrap_or(true),
         replace_emptied_servers: !matches!(ensemble, Ensemble::Managed(_))
             && settings.take_as("zke.replaceEmptiedServers", Setting::bool)?.unwrap_or(true),
-        is_in_chart: !matches!(ensemble, Ensemble::Managed(_))
-            && settings.take_as("zke.helmChart", Setting::bool)?.unwrap_or(false),
+        is_in_chart,
+        replaces_zookeeper,
+        first_start_needs_all,
         // Kubernetes kills a pod after 30 seconds by default.
         stop_delay_max: Duration::from_millis(
             settings.take_as("zke.maxStopDelayMs", read_from_zero)?.unwrap_or(20_000).unsigned_abs().into(),

@@ -27,6 +27,9 @@ pub enum AdminError {
         "the tree is too large for the volumes or the memory: enlarge them or delete znodes, and try again"
     )]
     TreeFull,
+    /// A step of a swap is not possible. The text says what to do.
+    #[error("{0}")]
+    Refused(String),
     #[error("the requested operation failed")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

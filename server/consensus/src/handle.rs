@@ -21,6 +21,7 @@ pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod survey;
+pub(crate) mod swap;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,6 +102,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             serving.review();
         }
         let acceptor = Arc::new(Acceptor {
+            addresses: addresses.clone(),
             history,
             serving: serving.clone(),
             core: core.clone(),

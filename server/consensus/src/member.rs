@@ -28,6 +28,7 @@ pub struct Member {
     identity: Mutex<Identity>,
     keep: Persist,
     is_isolated: AtomicBool,
+    is_handing_back: AtomicBool,
 }
 
 impl Member {
@@ -45,6 +46,7 @@ impl Member {
             identity: Mutex::new(identity),
             keep,
             is_isolated: AtomicBool::new(false),
+            is_handing_back: AtomicBool::new(false),
         }
     }
 
@@ -148,6 +150,15 @@ impl Member {
 
     pub fn is_isolated(&self) -> bool {
         self.is_isolated.load(Ordering::Acquire)
+    }
+
+    /// Ends the service for clients, because the data returns to ZooKeeper. The caller has recorded that.
+    pub fn hand_back(&self) {
+        self.is_handing_back.store(true, Ordering::Release);
+    }
+
+    pub fn is_handing_back(&self) -> bool {
+        self.is_handing_back.load(Ordering::Acquire)
     }
 
     /// Whether this member neither was removed nor is isolated.

@@ -3,13 +3,14 @@
 //! Each call first compares the current state with the expected one, and changes nothing if they differ. Voters change
 //! through a joint configuration, unless each old quorum overlaps each new one. A joint configuration that remains after a crash is finished before any other change.
 //!
-//! The folder has the founding of an ensemble, and its configuration.
+//! The folder has the founding of an ensemble, its configuration, and the swap with ZooKeeper.
 
 pub(crate) mod chart_lists;
 pub(crate) mod configuration;
 pub(crate) mod founding;
 pub(crate) mod probe;
 pub(crate) mod promises;
+pub(crate) mod swap;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

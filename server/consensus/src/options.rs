@@ -55,6 +55,8 @@ pub struct Options {
     pub replace_blank_disks: bool,
     /// Whether the Helm chart writes the list of servers, which the membership then follows.
     pub is_in_chart: bool,
+    /// Whether a new ensemble waits for all participants, without a time limit.
+    pub first_start_needs_all: bool,
     /// The newest apply level that this member supports. The ensemble uses the newest one that all members support.
     pub newest_apply_level: u32,
     /// The highest level to which this member raises the apply level by itself, while it leads.
@@ -93,6 +95,7 @@ impl Default for Options {
             configured: Configured::Nowhere,
             replace_blank_disks: true,
             is_in_chart: false,
+            first_start_needs_all: false,
             newest_apply_level: zke_tree::newest_apply_level(),
             apply_level_max: None,
         }

@@ -5,6 +5,7 @@
 
 mod archives;
 mod front;
+mod hand_back;
 mod log_archive;
 mod reset;
 mod socket;
@@ -275,7 +276,9 @@ fn refused(error: AdminError) -> Status {
     let message = chain(&error);
     match error {
         AdminError::NotLeader { .. } => Status::unavailable(message),
-        AdminError::Precondition { .. } | AdminError::Adopt(_) => Status::failed_precondition(message),
+        AdminError::Precondition { .. } | AdminError::Adopt(_) | AdminError::Refused(_) => {
+            Status::failed_precondition(message)
+        }
         AdminError::Archive(_) => Status::data_loss(message),
         AdminError::VolumeTooSmall { .. } | AdminError::TreeFull => Status::resource_exhausted(message),
         AdminError::Timeout | AdminError::NotCurrent => Status::deadline_exceeded(message),
@@ -497,6 +500,15 @@ impl Admin for Service {
         Ok(Response::new(api::FollowMessage {
             json: requests::answer(daemon, &request.get_ref().json).await?,
         }))
+    }
+
+    async fn hand_back(
+        &self,
+        request: Request<api::HandBackRequest>,
+    ) -> Result<Response<api::HandBackResponse>, Status> {
+        hand_back::answer(self.front(&request, Method::HandBack)?, request.get_ref().begins)
+            .await
+            .map(Response::new)
     }
 
     type SnapshotStream = archives::Snapshot;

@@ -2,8 +2,11 @@
 
 pub(crate) mod chart_volume;
 pub(crate) mod conversion;
+pub mod export;
+pub mod import;
 pub mod keeper_node;
 pub mod neighbours;
 pub mod old_data;
 pub(crate) mod recovery;
 pub mod stopped_member;
+pub mod swap;

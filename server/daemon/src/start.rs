@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
@@ -32,7 +33,7 @@ use crate::daemon::{Daemon, briefing, history_note};
 use crate::existing_data::neighbours::Neighbours;
 use crate::existing_data::old_data::OldData;
 use crate::existing_data::recovery::finish_recovery;
-use crate::existing_data::{chart_volume, conversion, keeper_node, old_data};
+use crate::existing_data::{chart_volume, conversion, keeper_node, old_data, swap};
 use crate::files::writable::expect_writable;
 use crate::follow;
 use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
@@ -141,6 +142,9 @@ async fn serve(
     let peers = bound.context("cannot open the port for other servers")??;
     let (disk, log_disk) =
         open_disks(&config).context("cannot open the data directory").context("cannot start this server")?;
+    let Some(swap) = signalled.run_until_cancelled(swap::open(&config, &disk)).await.transpose()? else {
+        return Ok(StopReason::Stopped);
+    };
     stats.flushes.get_or_init(|| log_disk.flushes());
     let http = HttpPort::loading(config.admin_http.as_ref(), [disk.clone(), log_disk.clone()]).await;
     let mut http = http.context("cannot render the metrics")?;
@@ -151,7 +155,7 @@ async fn serve(
         Ok(()) => {
             let setup =
                 setup(&config, &members, disk.clone(), log_disk, Arc::clone(&hub), Arc::clone(&transport));
-            let starting = raft.spawn(MemberHandle::start(setup));
+            let starting = raft.spawn(MemberHandle::start(Setup { swap, ..setup }));
             // The disk is safe at every point of a start, as after a crash.
             let Some(started) = signalled.run_until_cancelled(starting).await else {
                 return Ok(StopReason::Stopped);
@@ -195,14 +199,6 @@ async fn serve(
         _ => members.expect_own_disk(disk_member, &known)?,
     }
     answer_peers();
-    let wait_max = first_start_wait(config.client_options.tick_ms, config.init_limit_ticks);
-    let founding = raft.spawn(first_start(
-        member.clone(),
-        members.clone(),
-        Neighbours::of(&config),
-        wait_max,
-        config.is_in_chart,
-    ));
     let noting = tokio::spawn(history_note::keep_current(member.clone()));
     if config.audit {
         let audit = Audit::start(Arc::clone(&stats)).context("cannot start the thread of the audit log")?;
@@ -211,7 +207,11 @@ async fn serve(
     }
     let daemon = Daemon::new(member.clone(), hub, stats, config, access);
     let (resets, mut requested_resets) = mpsc::channel(1);
-    let open = Disk::Open(Front { daemon: Arc::clone(&daemon), runtime: Handle::current() });
+    let open = Disk::Open(Front {
+        daemon: Arc::clone(&daemon),
+        runtime: Handle::current(),
+        raft: raft.handle().clone(),
+    });
     let administration = admin::serve(
         open,
         members.clone(),
@@ -233,6 +233,8 @@ async fn serve(
     let clients = &daemon.clients;
     prepare(clients);
     let client_ports = client_ports::open(&daemon).await?;
+    // The ports come first, because holding them shows that ZooKeeper has stopped here.
+    let mut founding = raft.spawn(take_part(Arc::clone(&daemon)));
     let proposer = member.clone();
     let workers = Workers::start(move || proposer.send_queued());
     let workers = Arc::new(workers.context("cannot start the threads that serve clients")?);
@@ -271,6 +273,7 @@ async fn serve(
             leave(&member, clients).await;
             Err(refusal)
         }
+        Ok(Err(refusal)) = &mut founding => Err(refusal),
         refusal = follow::run(&daemon) => Err(refusal),
         reason = member.failed() => Err(anyhow::anyhow!("this server must stop: {reason}")),
     };
@@ -347,9 +350,13 @@ async fn serve_corrupt(
 fn check_directories(config: &Config) -> anyhow::Result<()> {
     let Config { data_dir, log_dir, .. } = config;
     if config.is_in_chart {
-        chart_volume::refuse_in_chart(data_dir)?;
+        chart_volume::refuse_in_chart(data_dir, config.replaces_zookeeper)?;
     } else if matches!(config.ensemble, Ensemble::Managed(_)) {
         chart_volume::refuse_under_operator(data_dir)?;
+    }
+    if config.replaces_zookeeper {
+        swap::expect_permissions(config)?;
+        return Ok(old_data::refuse_unfinished(data_dir, log_dir)?);
     }
     let earlier = old_data::refuse(data_dir, log_dir)
         .and_then(|()| old_data::refuse_other_images(data_dir, &config.dirs_of_other_images));
@@ -415,6 +422,7 @@ fn setup(
             configured: members.configured(config),
             replace_blank_disks: config.replace_emptied_servers,
             is_in_chart: config.is_in_chart,
+            first_start_needs_all: config.first_start_needs_all,
             newest_apply_level: newest_apply_level(),
             apply_level_max: config.apply_level_max,
         },
@@ -423,6 +431,7 @@ fn setup(
         clock: Arc::new(SystemClock),
         memory: crate::process::memory::measurement(config.client_options.limits, Arc::clone(&hub.accounts)),
         observer: hub,
+        swap: None,
     }
 }
 
@@ -431,29 +440,33 @@ fn first_start_wait(tick_ms: i32, init_limit_ticks: i32) -> Duration {
     Duration::from_millis(ms.unsigned_abs()).min(FIRST_START_WAIT_MAX)
 }
 
-/// Brings a blank disk into its ensemble when there is no operator, and logs differences from the configuration file.
-async fn first_start(
-    member: MemberHandle,
-    members: Membership,
-    neighbours: Neighbours,
-    wait_max: Duration,
-    is_in_chart: bool,
-) {
-    if members.managed().is_some() {
-        return;
+/// Brings a blank disk into its ensemble when there is no operator, logs differences from the configuration file, and
+/// takes part in a hand-back. Fails only if a swap is refused.
+async fn take_part(daemon: Arc<Daemon>) -> anyhow::Result<()> {
+    let (member, config) = (&daemon.clients.member, &daemon.config);
+    if matches!(config.ensemble, Ensemble::Managed(_)) {
+        return Ok(());
     }
-    let listed = members.listed();
-    let random = random_ensemble_id();
-    if let Err(error) = member.first_start(random, &listed, wait_max, |node| neighbours.occupant(node)).await
-    {
-        tracing::error!(error = chain(&error), "cannot add this disk to its ensemble");
-        return;
-    }
-    member.find_ensemble(&listed).await;
-    // In the chart, the ensemble follows the lists.
-    if !is_in_chart {
-        member.compare_with_file().await;
-    }
+    let (listed, neighbours) = (Membership::of(config).listed(), Neighbours::of(config));
+    let wait_max = first_start_wait(config.client_options.tick_ms, config.init_limit_ticks);
+    let joining = async {
+        match member
+            .first_start(random_ensemble_id(), &listed, wait_max, |node| neighbours.occupant(node))
+            .await
+        {
+            Err(error) if config.replaces_zookeeper => return Err(error).context("cannot replace ZooKeeper"),
+            Err(error) => tracing::error!(error = chain(&error), "cannot add this disk to its ensemble"),
+            Ok(()) => {
+                member.find_ensemble(&listed).await;
+                // In the chart, the ensemble follows the lists.
+                if !config.is_in_chart {
+                    member.compare_with_file().await;
+                }
+            }
+        }
+        Ok(())
+    };
+    tokio::try_join!(joining, member.run_hand_back(&listed).map(Ok)).map(drop)
 }
 
 #[cfg(test)]

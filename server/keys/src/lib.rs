@@ -348,6 +348,18 @@ pub const KEYS: &[(&str, Effect)] = &[
         ),
     ),
     (
+        "zke.replaceZooKeeper",
+        Differs(
+            "only zkd has this key: the servers continue with the newest of ZooKeeper's files in their directories, and fence them",
+        ),
+    ),
+    (
+        "zke.firstStartNeedsAll",
+        Differs(
+            "only zkd has this key: empty servers create an ensemble only if all participants answer, instead of a majority after initLimit",
+        ),
+    ),
+    (
         "zke.helmChart",
         Differs(
             "only zkd has this key: the chart zke sets it without the operator, so that a new ensemble needs all \

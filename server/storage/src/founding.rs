@@ -1,47 +1,61 @@
-//! The file in which a disk stores its promises while the servers of a `zoo.cfg` agree on their first ensemble.
+//! The files that record how a disk has come to its ensemble.
 //!
-//! The consensus crate encodes the content. The file is always replaced as a whole. After the disk has joined an
-//! ensemble, the file is kept but no longer needed.
+//! The consensus crate encodes their content. Each is always replaced as a whole.
 
 use crate::disk::{read_file, replace_file};
 use crate::{Disk, StorageError};
 
-const FILE: &str = "founding";
-const MAGIC: [u8; 8] = *b"zke-fnd\n";
+/// The promises of a disk while the servers of a `zoo.cfg` agree on their first ensemble. After the disk has joined an
+/// ensemble, the file is kept but no longer needed.
+pub const PROMISES: RecordFile = RecordFile { name: "founding", magic: *b"zke-fnd\n" };
+/// The relation between the data of this disk and the files of ZooKeeper.
+pub const SWAP: RecordFile = RecordFile { name: "swap", magic: *b"zke-swp\n" };
+
 const VERSION: u8 = 1;
 /// Maximum size of the file: enough for 255 servers with the longest host names.
 const BYTES_MAX: usize = 128 << 10;
 
-/// Reads the file. Returns `None` if `disk` has none.
-pub fn load(disk: &impl Disk) -> Result<Option<Vec<u8>>, StorageError> {
-    let Some(file) = read_file(disk, FILE, BYTES_MAX)? else { return Ok(None) };
-    let corrupt = |what: &str| StorageError::corrupt(FILE, 0, what);
-    let rest = file.strip_prefix(&MAGIC).ok_or_else(|| corrupt("its magic number is wrong"))?;
-    let (version, _) = rest.split_first().ok_or_else(|| corrupt("the file is too short"))?;
-    if *version > VERSION {
-        return Err(StorageError::Version { file: FILE.to_owned(), found: *version, supported: VERSION });
-    }
-    let (body, crc) = file.split_last_chunk::<4>().ok_or_else(|| corrupt("the file is too short"))?;
-    if crc32c::crc32c(body).to_le_bytes() != *crc {
-        return Err(corrupt("the checksum is wrong"));
-    }
-    let content = body.get(MAGIC.len() + 1..).ok_or_else(|| corrupt("the file is too short"))?;
-    Ok(Some(content.to_vec()))
+pub struct RecordFile {
+    name: &'static str,
+    magic: [u8; 8],
 }
 
-/// Replaces the content. It is durable when this function returns.
-pub fn save(disk: &impl Disk, content: &[u8]) -> Result<(), StorageError> {
-    let mut file = Vec::with_capacity(MAGIC.len() + 1 + content.len() + 4);
-    file.extend_from_slice(&MAGIC);
-    file.push(VERSION);
-    file.extend_from_slice(content);
-    let crc = crc32c::crc32c(&file);
-    file.extend_from_slice(&crc.to_le_bytes());
-    if file.len() > BYTES_MAX {
-        let (bytes, limit) = (file.len() as u64, BYTES_MAX as u64);
-        return Err(StorageError::TooLarge { what: "the file `founding`", bytes, limit });
+impl RecordFile {
+    /// Reads the file. Returns `None` if `disk` has none.
+    pub fn load(&self, disk: &impl Disk) -> Result<Option<Vec<u8>>, StorageError> {
+        let Some(file) = read_file(disk, self.name, BYTES_MAX)? else { return Ok(None) };
+        let corrupt = |what: &str| StorageError::corrupt(self.name, 0, what);
+        let rest = file.strip_prefix(&self.magic).ok_or_else(|| corrupt("its magic number is wrong"))?;
+        let (version, _) = rest.split_first().ok_or_else(|| corrupt("the file is too short"))?;
+        if *version > VERSION {
+            return Err(StorageError::Version {
+                file: self.name.to_owned(),
+                found: *version,
+                supported: VERSION,
+            });
+        }
+        let (body, crc) = file.split_last_chunk::<4>().ok_or_else(|| corrupt("the file is too short"))?;
+        if crc32c::crc32c(body).to_le_bytes() != *crc {
+            return Err(corrupt("the checksum is wrong"));
+        }
+        let content = body.get(self.magic.len() + 1..).ok_or_else(|| corrupt("the file is too short"))?;
+        Ok(Some(content.to_vec()))
     }
-    replace_file(disk, FILE, &file)
+
+    /// Replaces the content. It is durable when this function returns.
+    pub fn save(&self, disk: &impl Disk, content: &[u8]) -> Result<(), StorageError> {
+        let mut file = Vec::with_capacity(self.magic.len() + 1 + content.len() + 4);
+        file.extend_from_slice(&self.magic);
+        file.push(VERSION);
+        file.extend_from_slice(content);
+        let crc = crc32c::crc32c(&file);
+        file.extend_from_slice(&crc.to_le_bytes());
+        if file.len() > BYTES_MAX {
+            let (bytes, limit) = (file.len() as u64, BYTES_MAX as u64);
+            return Err(StorageError::TooLarge { what: "the record of a first start", bytes, limit });
+        }
+        replace_file(disk, self.name, &file)
+    }
 }
 
 #[cfg(test)]
@@ -52,16 +66,16 @@ mod tests {
     #[test]
     fn the_content_survives_a_crash_and_damage_is_noticed() {
         let disk = SimDisk::new(1);
-        assert_eq!(load(&disk).unwrap(), None);
-        save(&disk, b"first").unwrap();
-        save(&disk, b"second").unwrap();
+        assert_eq!(PROMISES.load(&disk).unwrap(), None);
+        PROMISES.save(&disk, b"first").unwrap();
+        PROMISES.save(&disk, b"second").unwrap();
         let disk = disk.crash();
-        assert_eq!(load(&disk).unwrap().as_deref(), Some(&b"second"[..]));
-        for byte in 0..MAGIC.len() + 1 + b"second".len() + 4 {
+        assert_eq!(PROMISES.load(&disk).unwrap().as_deref(), Some(&b"second"[..]));
+        for byte in 0..PROMISES.magic.len() + 1 + b"second".len() + 4 {
             let damaged = disk.fork();
-            assert!(damaged.flip(FILE, byte, 1));
-            assert!(load(&damaged).is_err(), "byte {byte}");
+            assert!(damaged.flip(PROMISES.name, byte, 1));
+            assert!(PROMISES.load(&damaged).is_err(), "byte {byte}");
         }
-        assert!(matches!(save(&disk, &[0; BYTES_MAX]), Err(StorageError::TooLarge { .. })));
+        assert!(matches!(PROMISES.save(&disk, &[0; BYTES_MAX]), Err(StorageError::TooLarge { .. })));
     }
 }

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 37] = [
+pub const MUTANTS: [&str; 40] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -71,6 +71,9 @@ pub const MUTANTS: [&str; 37] = [
     "inherited-commit",
     "later-term-kept",
     "rival-writes-ignored",
+    "no-fence",
+    "any-copy-chosen",
+    "export-while-serving",
 ];
 
 /// Whether this mutant is enabled in this process.

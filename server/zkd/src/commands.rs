@@ -22,7 +22,7 @@ use clap::{Args, Subcommand};
 use self::backups::{archive_log, backup, in_place, latest, list, prune, replay, restore, survey, verify};
 use self::disk::{inspect, recover};
 use self::probes::{check, reach, status};
-use self::zookeeper::{export, import, tail};
+use self::zookeeper::{export, hand_back, import, tail};
 use zkd::config;
 use zkd::existing_data::stopped_member::InspectError;
 
@@ -47,6 +47,8 @@ pub enum Command {
     Import(import::Import),
     /// Write the data of a stopped server as a data directory of Apache ZooKeeper. Of several servers, use the last leader
     Export(export::Export),
+    /// Stop all members permanently, and give their data back to the ZooKeeper that they have replaced in place
+    HandBack(hand_back::HandBack),
     /// Begin a new ensemble with the data of one stopped server, after the majority was lost permanently
     Recover(recover::Recover),
     /// Do one step of zke restore or zke recover on a volume of the Helm chart
@@ -93,6 +95,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Restore(restore) => (restore.report.clone(), restore.run()),
         Command::Import(import) => (import.report.clone(), import.run()),
         Command::Export(export) => (export.report.clone(), export.run()),
+        Command::HandBack(asked) => (asked.report.clone(), asked.run()),
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
         Command::InPlace(step) => (step.report.clone(), step.run()),
         Command::List(list) => (list.report.clone(), list.run()),

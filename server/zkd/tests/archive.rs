@@ -16,6 +16,7 @@ mod latest;
 mod lost_writes;
 mod managed;
 mod program;
+mod replace_zookeeper;
 mod roles;
 mod subtree;
 mod sudo;

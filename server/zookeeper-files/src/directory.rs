@@ -16,6 +16,7 @@ mod tests;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use missing::Loss;
 pub use progress::Progress;
@@ -23,6 +24,7 @@ pub use replay::Restored;
 pub use snapshot_file::restore_snapshot_file;
 
 use crate::damage::Damage;
+use crate::in_place::FENCE;
 use crate::log::Log;
 use missing::without_log;
 use progress::{open_regular, read};
@@ -154,6 +156,32 @@ impl Directory {
         self.accepted_epoch
     }
 
+    /// Whether the server has ever belonged to an ensemble. `None` if its epoch is that of an export, whose log is only a header.
+    pub fn has_voted(&self) -> Option<bool> {
+        let is_export = |file: &ZxidFile| {
+            Some(epoch_of(file.zxid)) == self.current_epoch
+                && self.snapshots.iter().any(|snapshot| snapshot.zxid == file.zxid)
+                && file.path.metadata().is_ok_and(|file| file.len() == crate::log::header().len() as u64)
+        };
+        (!self.logs.iter().any(is_export)).then_some(self.current_epoch.is_some())
+    }
+
+    /// Whether zkd has replaced this server in place.
+    pub fn is_fenced(&self) -> bool {
+        self.logs.last().is_some_and(|file| file.path.with_file_name(FENCE).exists())
+    }
+
+    /// Whether a log and one of its transactions are both newer than `time`. A copy changes the first, and the clock of
+    /// the leader sets the second.
+    pub fn has_writes_after(&self, time: SystemTime) -> bool {
+        let is_newer =
+            |file: &&ZxidFile| file.path.metadata().and_then(|it| it.modified()).is_ok_and(|it| it > time);
+        let logs = self.logs.iter().rev().filter(is_newer);
+        let mut logs = logs.filter_map(|file| Log::open(read(&file.path, &mut |_| {}).ok()?).ok()?);
+        let last_ms = logs.find_map(|mut log| std::iter::from_fn(|| Some(log.next().ok()??.1.time_ms)).max());
+        last_ms.is_some_and(|ms| UNIX_EPOCH + Duration::from_millis(ms.max(0).unsigned_abs()) > time)
+    }
+
     /// Returns the last transaction that the server has received.
     ///
     /// # Errors
@@ -237,7 +265,7 @@ fn find(path: &Path) -> Result<(PathBuf, Vec<ZxidFile>, Vec<ZxidFile>), Director
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if let Some(zxid) = number(name, "snapshot.") {
                 snapshots.push(ZxidFile { zxid, path });
-            } else if let Some(zxid) = number(name, "log.") {
+            } else if let Some(zxid) = number(name, "log.").filter(|_| name != FENCE) {
                 logs.push(ZxidFile { zxid, path });
             }
         }

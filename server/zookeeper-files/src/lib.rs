@@ -3,7 +3,7 @@
 //! The log is replayed over a snapshot by ZooKeeper's own rules, with one difference. If a file is damaged, ZooKeeper
 //! continues without its transactions. This crate reports which file is damaged, where, and what is missing.
 //!
-//! This crate never changes a directory of ZooKeeper, and does not trust lengths and counts in its files.
+//! Only [`Place`] changes a directory of ZooKeeper. This crate does not trust lengths and counts in its files.
 
 mod compression;
 mod damage;
@@ -11,6 +11,7 @@ mod data_tree;
 mod directory;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
+mod in_place;
 mod log;
 mod snapshot;
 mod stream;
@@ -21,6 +22,7 @@ pub use data_tree::{DataTree, Node, Stat};
 pub use directory::{
     Directory, DirectoryError, FileDamage, Loss, Position, Progress, Restored, restore_snapshot_file,
 };
+pub use in_place::{FENCE, FOLDER, Place};
 pub use snapshot::{Part, Snapshot, TreeDigest};
 pub use writing::write_directory;
 pub use zke_wire::session_password;

@@ -28,7 +28,7 @@ pub fn write_directory(data_dir: &Path, snapshot: &Snapshot, zxid: i64) -> io::R
     folder.sync_all()
 }
 
-fn write(
+pub(crate) fn write(
     folder: &File,
     name: &str,
     put: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,

@@ -9,6 +9,7 @@ mod old_disks;
 mod rare_commands;
 mod stalls;
 mod subtree;
+mod swap;
 
 use zke_handle::Habit;
 
@@ -30,6 +31,8 @@ pub enum Scenario {
     OldDisks,
     /// Short stalls and slow disks, which must disturb no client.
     Stalls,
+    /// The replacement of ZooKeeper on its volumes, and the way back.
+    Swap,
 }
 
 impl Scenario {
@@ -43,6 +46,7 @@ impl Scenario {
             Scenario::RareCommands => rare_commands::run(seed),
             Scenario::OldDisks => old_disks::run(seed),
             Scenario::Stalls => stalls::run(seed),
+            Scenario::Swap => swap::run(seed),
         }
     }
 }

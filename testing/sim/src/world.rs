@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering:
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use zke_consensus::{AsyncRuntime, Configured, MemberHandle, Memory, Options, PeerNode, Role, Serving};
+use zke_consensus::{AsyncRuntime, Configured, MemberHandle, Memory, Options, PeerNode, Role, Serving, Swap};
 use zke_front::clients::Clients;
 use zke_front::options::Options as FrontOptions;
 use zke_sim_runtime::SimRuntime;
@@ -75,6 +75,8 @@ struct Machine {
     wall_ahead_ms: Arc<AtomicI64>,
     /// What a process on this machine measures. `None` without a memory limit.
     memory: Arc<Mutex<Option<Memory>>>,
+    /// The part of the next process in a swap.
+    swap: Option<Arc<Swap>>,
 }
 
 /// One process of a member on its machine.

@@ -30,6 +30,7 @@ use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Snapshots, transfer};
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
+use crate::transport::addresses::Addresses;
 use crate::transport::peer::{END_DEADLINE, FrameStream, Hello, Refusal, StreamKind};
 use crate::types::stored::from_raft;
 use crate::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, codec, log_id};
@@ -45,6 +46,7 @@ const QUEUED_BYTES_MAX: usize = 512 << 10;
 
 /// Serves the streams from other members.
 pub(crate) struct Acceptor<R: AsyncRuntime> {
+    pub(crate) addresses: Arc<Addresses<R>>,
     pub(crate) core: Arc<Core<R>>,
     pub(crate) leadership: Arc<Leadership<R>>,
     pub(crate) history: Arc<History>,
@@ -64,6 +66,12 @@ impl<R: AsyncRuntime> Acceptor<R> {
     pub(crate) fn check_hello(&self, hello: &Hello, certified_name: Option<&str>) -> Result<(), Refusal> {
         if certified_name.is_some_and(|name| name != hello.from_name) {
             return Err(Refusal::WrongCertificate);
+        }
+        // Any other stream would make a blank disk join.
+        if hello.kind != StreamKind::Probe
+            && self.promises.swap.as_ref().is_some_and(|swap| swap.is_undecided())
+        {
+            return Err(Refusal::Blank);
         }
         // The last membership in the log, committed or not: the proposals of a member come after the entry
         // that adds the member.
@@ -277,8 +285,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
             let request = R::timeout(END_DEADLINE, stream.incoming.recv()).await.ok().flatten();
             if let Some(request) = request.filter(|request| !request.is_empty()) {
                 self.leadership.report_namesake(hello);
-                let answer = self.promises.answer_question(&self.core, request, hello)?;
-                stream.send_last::<R>(answer).await;
+                let mut answer = self.promises.answer_question(&self.core, request, hello)?;
+                if let Some(swap) = &mut answer.swap {
+                    swap.sockets = self.addresses.sockets();
+                }
+                stream.send_last::<R>(answer.encode()).await;
                 return Ok(());
             }
         }

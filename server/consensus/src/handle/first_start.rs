@@ -61,6 +61,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let (mut turns, mut told, mut before) = (0, String::new(), String::new());
         let mut joining_checks = 0_u32;
         loop {
+            self.swap_in(random, listed).await?;
             let identity = parts.core.member.identity();
             let is_initialized = parts.core.raft.is_initialized().await.map_err(failed)?;
             if is_initialized || identity.state.has_left() {
@@ -72,7 +73,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             {
                 let ensemble = identity.ensemble.unwrap_or(random);
                 let voters = [(identity.member, alone.node.clone())].into();
-                return self.initialize(ensemble, identity.member, voters).await;
+                self.initialize(ensemble, identity.member, voters).await?;
+                continue;
             }
             match identity.ensemble {
                 None => {}
@@ -101,15 +103,9 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             } else {
                 since = None;
             }
-            let is_in_chart = parts.core.options.is_in_chart;
-            let has_waited = !is_in_chart && since.is_some_and(|since| since.elapsed() >= wait_max);
-            let mut decision = founding::decide(listed, parts.core.member.name(), &answers, has_waited);
-            if let Decision::Outside { why, .. } | Decision::Wait { why } = &mut decision
-                && is_in_chart
-                && let Some(reason) = chart_lists::reason(listed, &answers)
-            {
-                *why = reason;
-            }
+            let has_waited = !parts.core.options.first_start_needs_all
+                && since.is_some_and(|since| since.elapsed() >= wait_max);
+            let mut decision = self.decide(listed, &answers, has_waited);
             if !matches!(decision, Decision::Outside { .. })
                 && let Some((found, why)) = find_occupant(listed, &answers, &occupant).await
             {
@@ -149,6 +145,26 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             before = why;
             R::sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    /// Like [`founding::decide`], with the reasons that fit this server's settings.
+    pub(super) fn decide(
+        &self,
+        listed: &[InitialServer],
+        answers: &[Result<Answer, String>],
+        has_waited: bool,
+    ) -> Decision {
+        let core = &self.parts.core;
+        let mut decision = founding::decide(listed, core.member.name(), answers, has_waited);
+        let in_chart = chart_lists::reason(answers).filter(|_| core.options.is_in_chart);
+        let incomplete =
+            founding::lacks_servers(listed, answers).filter(|_| core.options.first_start_needs_all);
+        if let Decision::Outside { why, .. } | Decision::Wait { why } = &mut decision
+            && let Some(reason) = in_chart.or(incomplete)
+        {
+            *why = reason;
+        }
+        decision
     }
 
     /// Returns whether the tree differs from that of a new server, after the log is applied. Only for a member that is
@@ -228,14 +244,15 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Sends the question to all servers at the same time, after this one has answered it. Observers do not
     /// take part in the agreement.
-    async fn ask_all(
+    pub(super) async fn ask_all(
         &self,
         listed: &[InitialServer],
         question: &FoundingRequest,
     ) -> Result<Vec<Result<Answer, String>>, AdminError> {
         let Parts { core, promises, addresses, .. } = &*self.parts;
-        let question =
-            |server: &InitialServer| if server.votes { question.clone() } else { FoundingRequest::Status };
+        let question = |server: &InitialServer| {
+            if server.votes || question.is_about_swap() { question.clone() } else { FoundingRequest::Status }
+        };
         let me = core.member.name();
         let own = listed
             .iter()

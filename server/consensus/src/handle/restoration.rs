@@ -49,6 +49,16 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         asked: Restoration,
         archive: impl Read + Send + 'static,
     ) -> Result<(), AdminError> {
+        self.begin_with(expect, asked, move || read(archive)).await
+    }
+
+    /// Like [`MemberHandle::restore`], with the data that `load` returns.
+    pub(super) async fn begin_with(
+        &self,
+        expect: MemberId,
+        asked: Restoration,
+        load: impl FnOnce() -> io::Result<State> + Send + 'static,
+    ) -> Result<(), AdminError> {
         let parts = &self.parts;
         parts.core.expect_member(expect)?;
         let ensemble = asked.ensemble;
@@ -67,7 +77,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let turn = parts.archives.turn()?;
         let node = PeerNode { name: parts.core.member.name().to_owned(), address: asked.address.clone() };
         let stage = move |snapshots: &Snapshots| {
-            stage_if_it_fits(snapshots, read_to_begin(archive, &asked)?, expect, node)
+            stage_if_it_fits(snapshots, first_state(load(), &asked)?, expect, node)
         };
         let ((), turn) = parts.archives.run(turn, stage).await?;
         drop(turn);
@@ -93,7 +103,7 @@ pub fn restore_offline<D: Disk>(
     asked: Restoration,
     archive: impl Read,
 ) -> Result<MemberId, AdminError> {
-    let state = read_to_begin(archive, &asked)?;
+    let state = first_state(read(archive), &asked)?;
     begin_offline(disk, log_disk, segment_bytes_max, name, fresh_member_id, asked, state)
 }
 
@@ -189,8 +199,8 @@ fn stage(snapshots: &Snapshots, state: State, member: MemberId, node: PeerNode) 
 }
 
 /// The first state of an ensemble with the data of an archive.
-fn read_to_begin(archive: impl Read, asked: &Restoration) -> Result<State, AdminError> {
-    let mut state = read(archive).map_err(AdminError::Archive)?;
+fn first_state(loaded: io::Result<State>, asked: &Restoration) -> Result<State, AdminError> {
+    let mut state = loaded.map_err(AdminError::Archive)?;
     begin(&mut state, asked.sessions, asked.epoch_above)
         .map_err(|error| AdminError::Archive(io::Error::other(error)))?;
     Ok(state)

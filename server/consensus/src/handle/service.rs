@@ -167,8 +167,10 @@ impl Service {
             .member
             .accept(hello.clone(), name.as_deref(), near)
             .map_err(|refusal| to_status(&refusal))?;
-        // A probe is accepted from every server, also of another ensemble.
-        if let Some(source) = caller.source.filter(|_| hello.kind != StreamKind::Probe) {
+        // A probe is accepted from every server, also of another ensemble, so it cannot move a member.
+        let is_member =
+            || self.member.parts.core.membership().nodes().any(|(_, node)| node.name == hello.from_name);
+        if let Some(source) = caller.source.filter(|_| hello.kind != StreamKind::Probe || !is_member()) {
             self.learn(&hello.from_name, metadata, source);
         }
         Ok((far, serving))

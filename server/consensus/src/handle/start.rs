@@ -17,6 +17,7 @@ use crate::leadership::monitors::flush_watch::IsFull;
 use crate::leadership::monitors::volume_watch::{self, VolumeWatch, Volumes};
 use crate::member::Member;
 use crate::membership::promises::Promises;
+use crate::membership::swap::Swap;
 use crate::options::Options;
 use crate::proposals::Proposals;
 use crate::raft::followers::Followers;
@@ -71,6 +72,8 @@ pub struct Setup<D: Disk> {
     pub clock: Arc<dyn Clock>,
     pub observer: Arc<dyn Observer>,
     pub memory: MeasureMemory,
+    /// `None` unless this server replaces ZooKeeper on its volume.
+    pub swap: Option<Arc<Swap>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -108,12 +111,15 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let must_exist = identity.has_log();
     let rejoins = identity.state == DiskState::Blank && identity.ensemble.is_some();
     let origin = Origin { member: identity.member, incarnation: identity.incarnation };
-    let promises = Promises::open(&disk, &identity)?;
+    let promises = Promises::open(&disk, &identity, setup.swap)?;
     let identity_disk = disk.clone();
     let keep = Box::new(move |identity: &Identity| identity.save(&identity_disk));
     let newest_apply_level = options.newest_apply_level;
     let member = Member::new(setup.name, setup.joins_by_itself, newest_apply_level, identity, keep);
     let member = Arc::new(member);
+    if promises.swap.as_ref().is_some_and(|swap| swap.standing().phase.is_handing_back()) {
+        member.hand_back();
+    }
 
     let (snapshot_worker, space_worker) = (worker(&drivers, "snapshot")?, worker(&drivers, "space")?);
     let transfer_worker = worker(&drivers, "transfer")?;
@@ -363,6 +369,7 @@ mod tests {
             clock: Arc::new(SystemClock),
             observer: Arc::new(NoopObserver),
             memory: Arc::new(|| None),
+            swap: None,
         }
     }
 

@@ -102,7 +102,10 @@ impl<R: AsyncRuntime> Leadership<R> {
             // Until the removals are applied, each search would find the same nodes again.
             let is_removing = last_removal.is_some_and(|last| proposals.outstanding().contains(&last));
             let search = |from| {
-                if is_removing || self.core.replica.summary().is_following() {
+                if is_removing
+                    || self.core.member.is_handing_back()
+                    || self.core.replica.summary().is_following()
+                {
                     None
                 } else {
                     self.search_expired(from)

@@ -80,6 +80,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
         };
         if self.core.options.serve_at_once
             && !serving
+            && !self.core.member.is_handing_back()
             && !self.core.must_begin_to_follow()
             && !self.has_other_name()
             && self.has_majority_of_file()
@@ -163,6 +164,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             }
             tracing::info!(?change, version = %configuration.version(), "changing the membership to match /zookeeper/config");
             self.carry_out(change).await?;
+            self.start_serving_if_wanted();
         }
         let invitations = plan.invite.into_iter().map(|server| self.invite(server));
         let (invited, probed) = futures::join!(join_all(invitations), self.probe_silent(&members, blank));
@@ -229,6 +231,8 @@ impl<R: AsyncRuntime> Reconciler<R> {
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let sync = self.leadership.sync();
         let heard = self.core.heard_within(PROBE_AFTER);
+        // Before clients are admitted, a slow voter delays no write, but each second without a vote delays them all.
+        let has_clients = self.core.replica.summary().serving;
         let known = |(id, node): (&u64, &PeerNode)| {
             let answers = heard.contains(id);
             let known = MemberView {
@@ -236,7 +240,9 @@ impl<R: AsyncRuntime> Reconciler<R> {
                 votes: voters.contains(id),
                 is_retired: self.core.replica.summary().is_retired(MemberId(*id)),
                 keeps_up: sync.as_ref().is_some_and(|sync| sync.keeps_up(*id)),
-                in_sync: sync.as_ref().is_some_and(|sync| sync.in_sync(*id)),
+                in_sync: sync
+                    .as_ref()
+                    .is_some_and(|sync| sync.in_sync(*id) || !has_clients && sync.keeps_up(*id)),
                 answers,
                 is_lost: self.core.options.replace_blank_disks && !answers && blank.is_lost(*id),
             };

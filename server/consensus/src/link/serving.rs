@@ -61,6 +61,11 @@ pub enum NotServing {
          ZkEnsemble"
     )]
     Fenced,
+    #[error(
+        "the data is being handed back: when `zke hand-back` reports success, start ZooKeeper. zkd serves again only \
+         after ZooKeeper has run"
+    )]
+    HandingBack,
     #[error("this server was removed from its ensemble, and its disk was retired: stop it, or add it again")]
     Retired,
     #[error("the state of this member differs from the majority's: its disk has to be replaced")]
@@ -155,6 +160,9 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
         if identity.ensemble.is_some_and(|own| self.fenced.lock().contains(&own)) {
             return Some(NotServing::Fenced);
+        }
+        if self.core.member.is_handing_back() {
+            return Some(NotServing::HandingBack);
         }
         if self.core.member.is_retired() {
             return Some(NotServing::Retired);

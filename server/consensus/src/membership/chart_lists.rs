@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zke_wire::{Role, Server, ServerId};
 
-use super::founding::{Answer, InitialServer, missing};
+use super::founding::Answer;
 use crate::types::PeerNode;
 
 /// The time for which an announcement counts, in milliseconds. It covers several of them, and a short stall.
@@ -68,9 +68,8 @@ fn voters(servers: &[Server]) -> BTreeSet<ServerId> {
 }
 
 /// Returns why the blank server waits, where the reason differs from that of [`super::founding::decide`].
-pub(crate) fn reason(listed: &[InitialServer], answers: &[Result<Answer, String>]) -> Option<String> {
-    let mut replies = answers.iter().flatten();
-    match replies.clone().find(|answer| answer.disk.ensemble.is_some()) {
+pub(crate) fn reason(answers: &[Result<Answer, String>]) -> Option<String> {
+    match answers.iter().flatten().find(|answer| answer.disk.ensemble.is_some()) {
         Some(member) if member.in_your_place.is_some() => Some(format!(
             "the leader of {} adds this empty volume within seconds. If most volumes are lost, there is no leader: run \
              `zke recover --dry-run`",
@@ -81,12 +80,7 @@ pub(crate) fn reason(listed: &[InitialServer], answers: &[Result<Answer, String>
              does: in that case, delete its pod, so that it is updated",
             member.disk.name
         )),
-        None if answers.iter().all(Result::is_ok) => None,
-        None if replies.any(|answer| answer.record.has_seen_other_ensemble()) => None,
-        None => Some(format!(
-            "servers are missing: {}; a new ensemble needs all of them: check their pods",
-            missing(listed, answers)
-        )),
+        None => None,
     }
 }
 

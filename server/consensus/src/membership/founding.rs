@@ -67,6 +67,16 @@ pub(crate) enum FoundingRequest {
     Agree(Ballot, InitialConfig),
     /// Like `Status`, with the `server.N` lines of the sender: see [`super::chart_lists`].
     Announce(String),
+    /// Like `Status`, and asks about the files of ZooKeeper: see [`super::swap`].
+    Swap,
+    /// Like `Swap`, and asks whether an export is possible. The receiver then checks itself whether a hand-back has begun.
+    HandBack,
+}
+
+impl FoundingRequest {
+    pub fn is_about_swap(&self) -> bool {
+        matches!(self, FoundingRequest::Swap | FoundingRequest::HandBack)
+    }
 }
 
 impl Ballot {
@@ -105,7 +115,9 @@ impl Record {
             FoundingRequest::Status
             | FoundingRequest::Promise(_)
             | FoundingRequest::Agree(..)
-            | FoundingRequest::Announce(_) => {}
+            | FoundingRequest::Announce(_)
+            | FoundingRequest::Swap
+            | FoundingRequest::HandBack => {}
         }
     }
 
@@ -256,8 +268,18 @@ pub(crate) fn conversion_obstacle(
     })
 }
 
+/// Returns why a server waits whose first start needs all participants, where the reason differs from that of [`decide`].
+pub(crate) fn lacks_servers(listed: &[InitialServer], answers: &[Result<Answer, String>]) -> Option<String> {
+    let knows_ensemble =
+        |answer: &Answer| answer.disk.ensemble.is_some() || answer.record.has_seen_other_ensemble();
+    let missing = missing(listed, answers);
+    (!missing.is_empty() && !answers.iter().flatten().any(knows_ensemble)).then(|| {
+        format!("servers are missing: {missing}; a new ensemble needs all of them: check that they run")
+    })
+}
+
 /// The message for two servers whose files list different participants.
-fn other_participants(own: &Answer, other: &Answer) -> Option<String> {
+pub(super) fn other_participants(own: &Answer, other: &Answer) -> Option<String> {
     (other.participants != own.participants).then(|| {
         format!(
             "the participants differ: {} lists {:?}, but {} lists {:?}; use the same server.N lines on all servers",

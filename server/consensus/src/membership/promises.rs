@@ -3,6 +3,7 @@
 //! [`crate::membership::founding`] decides what is promised. A promise is durable before it is sent to another server.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::AsyncRuntime;
@@ -13,8 +14,10 @@ use zke_wire::Role;
 
 use crate::core::Core;
 use crate::membership::chart_lists::Lists;
-use crate::membership::founding::{Answer, FoundingRequest, Record};
+use crate::membership::founding::{Answer, FoundingRequest, Record, UNKNOWN_ENSEMBLE};
 use crate::membership::probe::ProbeAnswer;
+use crate::membership::swap::Swap;
+use crate::membership::swap::standing::{Phase, SwapAnswer};
 use crate::options::{Configured, Options};
 use crate::transport::peer::Hello;
 use crate::types::PeerNode;
@@ -28,12 +31,17 @@ pub(crate) struct Promises {
     keep: Persist,
     /// What the servers have announced with their questions. It is not stored.
     pub(crate) chart_lists: Mutex<Lists>,
+    pub(crate) swap: Option<Arc<Swap>>,
 }
 
 impl Promises {
     /// Reads the record of the disk with this `identity`.
-    pub(crate) fn open<D: Disk>(disk: &D, identity: &Identity) -> Result<Promises, StorageError> {
-        let found = match file::load(disk) {
+    pub(crate) fn open<D: Disk>(
+        disk: &D,
+        identity: &Identity,
+        swap: Option<Arc<Swap>>,
+    ) -> Result<Promises, StorageError> {
+        let found = match file::PROMISES.load(disk) {
             // The record is not needed after the disk has joined an ensemble.
             Err(error) if identity.ensemble.is_some() => {
                 tracing::warn!(%error, "ignoring the unreadable file `founding`, which records the creation of a new ensemble");
@@ -49,9 +57,10 @@ impl Promises {
         let record = record.map_or_else(|| Record::new(identity.member), |record| record.of(identity.member));
         let disk = disk.clone();
         Ok(Promises {
+            swap,
             chart_lists: Mutex::default(),
             record: Mutex::new(record),
-            keep: Box::new(move |content| file::save(&disk, content)),
+            keep: Box::new(move |content| file::PROMISES.save(&disk, content)),
         })
     }
 
@@ -96,8 +105,16 @@ impl Promises {
             let known = membership.nodes().find(|(_, node)| node.name == from).map(|(id, _)| MemberId(*id));
             known.filter(|_| identity.ensemble.is_some())
         };
-        let disk = ProbeAnswer::of(&identity, core.member.name());
-        Ok(Answer { disk, participants: participants(&core.options), in_your_place, record })
+        let mut disk = ProbeAnswer::of(&identity, core.member.name());
+        let swap =
+            self.swap.as_ref().filter(|_| question.is_about_swap()).map(|swap| about(swap, core, &question));
+        // To the usual first start, old files count as an ensemble, so that no empty one is created beside them.
+        if let Some(own) = self.swap.as_ref().filter(|_| swap.is_none()).map(|swap| swap.standing())
+            && (own.phase == Phase::Unfenced || !own.is_untouched())
+        {
+            disk.ensemble.get_or_insert(UNKNOWN_ENSEMBLE);
+        }
+        Ok(Answer { disk, participants: participants(&core.options), in_your_place, record, swap })
     }
 
     /// Answers a question from another server. Its hello was accepted before.
@@ -106,11 +123,31 @@ impl Promises {
         core: &Core<R>,
         request: Bytes,
         hello: &Hello,
-    ) -> io::Result<Bytes> {
+    ) -> io::Result<Answer> {
         let question = FoundingRequest::decode(request).map_err(io::Error::other)?;
-        let answer = self.answer(core, question, &hello.from_name).map_err(io::Error::other)?;
-        Ok(answer.encode())
+        self.answer(core, question, &hello.from_name).map_err(io::Error::other)
     }
+}
+
+fn about<R: AsyncRuntime>(swap: &Swap, core: &Core<R>, question: &FoundingRequest) -> SwapAnswer {
+    let standing = swap.standing();
+    let obstacle = match (question, standing.phase) {
+        (FoundingRequest::HandBack, Phase::Joined) => {
+            swap.woken.notify_one();
+            let size = core.replica.summary().size();
+            match core.member.takes_part() {
+                true => swap
+                    .files
+                    .expect_room(size.snapshot_bytes, size.memory_bytes)
+                    .err()
+                    .map(|it| it.to_string()),
+                false => Some("this server does not follow the leader: read its log".to_owned()),
+            }
+        }
+        (FoundingRequest::HandBack, _) => swap.problem(),
+        _ => None,
+    };
+    SwapAnswer { standing, obstacle: obstacle.unwrap_or_default(), sockets: Vec::new() }
 }
 
 /// The names of the participants in this server's file.

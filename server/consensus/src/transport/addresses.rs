@@ -152,18 +152,25 @@ impl<R: AsyncRuntime> Addresses<R> {
     /// Announces the other members to the transport. A follower connects only to its leader, so it would otherwise
     /// resolve the other names first during an election.
     ///
-    /// Returns their addresses. A joining disk is not in its membership yet, so the servers of its file count too.
+    /// Returns their addresses. The servers of the file count too, while they or this disk have not joined.
     pub fn record(&self, membership: RaftStoredMembership, own: MemberId) -> Vec<PeerNode> {
         let others = membership.nodes().filter(|(id, _)| **id != own.0);
         let mut places: Vec<PeerNode> = others.flat_map(|(_, node)| self.places(node)).collect();
-        if membership.get_node(&own.0).is_none() {
-            let listed = self.book.of_file.iter().filter(|(_, address)| !is_unspecified(address));
-            places.extend(
-                listed.map(|(name, address)| PeerNode { name: name.clone(), address: address.clone() }),
-            );
-        }
+        let have_joined = |name: &str| {
+            membership.get_node(&own.0).is_some() && membership.nodes().any(|(_, node)| node.name == name)
+        };
+        let listed =
+            self.book.of_file.iter().filter(|(name, address)| !have_joined(name) && !is_unspecified(address));
+        places
+            .extend(listed.map(|(name, address)| PeerNode { name: name.clone(), address: address.clone() }));
         self.transport.prepare(places.clone());
         places
+    }
+
+    /// Returns the most likely IP address of each server in the file.
+    pub fn sockets(&self) -> Vec<(String, SocketAddr)> {
+        let socket = |address: &String| Some((address.clone(), self.transport.socket_of(address)?));
+        self.book.of_file.values().filter_map(socket).collect()
     }
 
     /// Returns the hosts of all servers in the file and in the membership, without wildcard addresses.

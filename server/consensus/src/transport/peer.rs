@@ -220,6 +220,11 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Records that the member that is configured at `address` has connected from `source`. Never blocks.
     fn learn(&self, _address: &str, _source: SocketAddr) {}
+
+    /// The IP address that is tried first for `address`, if that has a host name. Never blocks.
+    fn socket_of(&self, _address: &str) -> Option<SocketAddr> {
+        None
+    }
 }
 
 #[cfg(test)]

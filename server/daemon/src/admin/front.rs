@@ -15,6 +15,8 @@ use crate::monitoring::insight::{self, Caller};
 pub(crate) struct Front {
     pub daemon: Arc<Daemon>,
     pub runtime: Handle,
+    /// The runtime for calls to other members.
+    pub raft: Handle,
 }
 
 impl Front {

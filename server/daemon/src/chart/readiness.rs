@@ -5,6 +5,7 @@
 //! - The first pod is updated last. It is ready only when it serves and a shrink is complete, so `--wait` tells the truth.
 //! - Any other pod is also ready while it is certain that nobody serves, so that a correction reaches the broken pods
 //!   below it. A server that is only silent may be part of a quorum.
+//! - So is a pod that [waits for a swap](swap), or has handed its data back.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -13,14 +14,16 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use zke_consensus::{MemberHandle, MemberStatus, NotServing, PeerNode, Serving};
 
+use super::{DNS_DELAY_MAX, swap};
 use crate::config::{Config, Ensemble, Role, Server};
 use crate::existing_data::neighbours::is_down;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a finding must last. Pods that start together differ by a few seconds.
 const LASTING: Duration = Duration::from_secs(5);
-/// The time after which an outdated DNS answer is no longer the cause of a silence. Clusters cache answers for 30 seconds.
-const DNS_DELAY_MAX: Duration = Duration::from_secs(45);
+/// The time that the clients of a restarted member get to connect again, before the next one stops. `minReadySeconds`
+/// would also add it to the pause of a swap.
+const UPTIME_MIN: Duration = Duration::from_secs(5);
 
 pub(crate) struct Readiness {
     own: Server,
@@ -31,6 +34,9 @@ pub(crate) struct Readiness {
     has_reached_all: AtomicBool,
     /// Set once the ensemble has at most as many voters as the list. It stays set, so growth does not make the pod unready.
     has_shrunk: AtomicBool,
+    /// Set from the moment at which the next ZooKeeper may be replaced, until this member serves.
+    awaits_swap: AtomicBool,
+    started: Instant,
 }
 
 /// Why this server has no quorum.
@@ -89,12 +95,21 @@ impl Readiness {
             finding: Mutex::default(),
             has_reached_all: false.into(),
             has_shrunk: false.into(),
+            awaits_swap: false.into(),
+            started: Instant::now(),
         })
     }
 
     /// Whether the pod is ready although its member does not serve.
     pub(crate) fn lets_update_pass(&self, status: &MemberStatus) -> bool {
-        lacks_quorum(status) && *self.finding.lock() == Finding::NobodyServes
+        let is_swapping =
+            self.awaits_swap.load(Relaxed) || status.serving == Serving::No(NotServing::HandingBack);
+        is_swapping && !self.is_first()
+            || lacks_quorum(status) && *self.finding.lock() == Finding::NobodyServes
+    }
+
+    fn is_first(&self) -> bool {
+        self.listed.first() == Some(&self.own)
     }
 
     pub(crate) fn needs_vote(&self) -> bool {
@@ -109,8 +124,11 @@ impl Readiness {
                     .to_owned(),
             );
         }
+        if !self.is_first() && self.started.elapsed() < UPTIME_MIN {
+            return Some("this member has just started, and its clients may still be moving".to_owned());
+        }
         self.has_shrunk.fetch_or(voters(status) <= self.listed.len(), Relaxed);
-        (self.listed.first() == Some(&self.own) && !self.has_shrunk.load(Relaxed)).then(|| {
+        (self.is_first() && !self.has_shrunk.load(Relaxed)).then(|| {
             format!("the ensemble still has {} voters: do not lower replicaCount yet", voters(status))
         })
     }
@@ -122,7 +140,12 @@ impl Readiness {
 
     /// Looks at the other servers, for as long as it is polled.
     pub(crate) async fn watch(&self, member: &MemberHandle) {
-        tokio::join!(self.reach_all(member), self.watch_quorum(member));
+        let joining = async {
+            self.awaits_swap.store(swap::may_continue(member, &self.own, &self.listed).await, Relaxed);
+            self.reach_all(member).await;
+            self.awaits_swap.store(false, Relaxed);
+        };
+        tokio::join!(joining, self.watch_quorum(member));
     }
 
     /// Waits until this member has reached every member that answers the leader.

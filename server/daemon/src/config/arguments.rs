@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 /// The settings of a server on the command line.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct Arguments {
     /// Configuration file in the format of ZooKeeper's zoo.cfg. Without this and --data-dir, the variables of the
     /// official zookeeper image are read: ZOO_MY_ID, ZOO_SERVERS, …

@@ -3,7 +3,7 @@
 //! Bitnami's chart, the operator and the chart without the operator give their claims the same names. Each keeps its
 //! data in another place on the volume.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 
@@ -13,10 +13,14 @@ use super::old_data::{self, IDENTITY, OldData};
 const CHART_FOLDER: &str = "zkd";
 /// The `dataDir` of Bitnami's chart on the volume.
 const BITNAMI_FOLDER: &str = "data";
-const PAGE: &str = "docs/tasks/subchart.md";
+
+/// Returns where the volume of a server of the chart can have the `dataDir` of ZooKeeper, the usual place first.
+pub(super) fn zookeeper_dirs(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
+    data_dir.parent().into_iter().flat_map(|volume| [volume.join(BITNAMI_FOLDER), volume.to_owned()])
+}
 
 /// Checks the volume of a server that the chart runs without the operator.
-pub(crate) fn refuse_in_chart(data_dir: &Path) -> Result<()> {
+pub(crate) fn refuse_in_chart(data_dir: &Path, replaces_zookeeper: bool) -> Result<()> {
     let Some(volume) = data_dir.parent().filter(|_| !data_dir.join(IDENTITY).exists()) else { return Ok(()) };
     if volume.join(IDENTITY).exists() {
         bail!(
@@ -25,14 +29,12 @@ pub(crate) fn refuse_in_chart(data_dir: &Path) -> Result<()> {
             volume.display()
         );
     }
-    for source in [volume.join(BITNAMI_FOLDER), volume.to_owned()] {
+    for source in zookeeper_dirs(data_dir).filter(|_| !replaces_zookeeper) {
         match old_data::refuse_zookeeper(&source, &source) {
-            Err(OldData::Found { file, source_dirs }) => bail!(
-                "{} is data of Apache ZooKeeper. To keep it, run zkd import --from {source_dirs} --data-dir {} --myid 0 \
-                 in a pod with the first claim, and delete the other claims: see {PAGE}. To begin with an empty tree, \
-                 delete all claims",
-                file.display(),
-                data_dir.display()
+            Err(OldData::Found { file, .. }) => bail!(
+                "{} is data of Apache ZooKeeper. To continue with it, set ensemble.dropIn, which sets \
+                 zke.replaceZooKeeper: see docs/tasks/swap.md. To begin with an empty tree, delete all claims",
+                file.display()
             ),
             other => other?,
         }
@@ -64,8 +66,8 @@ mod tests {
         let (bitnami, operator, chart) = ("data/version-2/snapshot.0", "identity", "zkd/identity");
         for (files, in_chart, under_operator) in [
             (&["lost+found/x"][..], None, None),
-            (&[bitnami], Some("/data --data-dir"), None),
-            (&["version-2/log.1"], Some("zkd import --from"), None),
+            (&[bitnami], Some("ensemble.dropIn"), None),
+            (&["version-2/log.1"], Some("zke.replaceZooKeeper"), None),
             (&[operator], Some("useOperator back to true"), None),
             (&[chart], None, Some("useOperator back to false")),
             (&[bitnami, chart], None, Some("useOperator back to false")),
@@ -75,7 +77,8 @@ mod tests {
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
                 fs::write(file, "x").unwrap();
             }
-            let checks = [refuse_in_chart(&volume.path().join("zkd")), refuse_under_operator(volume.path())];
+            let checks =
+                [refuse_in_chart(&volume.path().join("zkd"), false), refuse_under_operator(volume.path())];
             for (check, expected) in checks.into_iter().zip([in_chart, under_operator]) {
                 let error = check.err().map(|error| error.to_string());
                 assert_eq!(error.is_some(), expected.is_some(), "{files:?}: {error:?}");

@@ -1,16 +1,18 @@
 //! Finds out whether a listed server that does not answer as a member is really absent.
 //!
-//! Only the hosts of the `server.N` lines are contacted, only while this server has no quorum, and only `srvr` is sent.
+//! Only the hosts of the `server.N` lines are contacted, only while this server has no quorum, and only four-letter words
+//! are sent.
 
 use std::io;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use zke_consensus::{Occupant, PeerNode};
 
-use crate::config::{Config, Ensemble, Host, Server};
+use crate::config::{Config, Ensemble, Host, Listen, Role, Server, ServerId};
 
 /// Time limit for a connection, and again for an answer. It allows one lost packet.
 const LIMIT: Duration = Duration::from_millis(1_500);
@@ -20,24 +22,44 @@ const HOLD: Duration = Duration::from_millis(300);
 /// Maximum size of the answer to `srvr`, which has about 300 bytes.
 pub const SRVR_BYTES_MAX: u64 = 4_096;
 
+/// Maximum size of the answer to any word. That to `mntr` has about 30 kB.
+const ANSWER_BYTES_MAX: u64 = 256 << 10;
+/// Time limit for finding out that a server is no ZooKeeper, before a swap. DNS may have the address of a deleted pod,
+/// and clients may be waiting.
+const GLANCE: Duration = Duration::from_millis(600);
+/// The port for clients with TLS in Bitnami's chart, which does not allow `conf`.
+const CHART_TLS_PORT: u16 = 3181;
+
+/// What the other servers show of a ZooKeeper that still runs there.
+#[derive(Debug, Default)]
+pub(crate) struct RunningZooKeeper {
+    pub serves: bool,
+    pub voters: Option<usize>,
+    pub has_tls: bool,
+}
+
 /// The servers in this server's file.
 pub(crate) struct Neighbours {
     servers: Vec<Server>,
-    /// This server's port for clients. A server whose line names none usually has the same.
-    client_port: Option<u16>,
+    own: Option<ServerId>,
+    /// This server's address for clients. A server whose line names no port usually has the same.
+    clients: Option<Listen>,
+    is_in_chart: bool,
     /// Whether this server follows ZooKeeper, which may run on the same machines.
     follows: bool,
 }
 
 impl Neighbours {
     pub(crate) fn of(config: &Config) -> Neighbours {
-        let servers = match &config.ensemble {
-            Ensemble::ZooCfg { servers, .. } => servers.clone(),
-            Ensemble::Standalone | Ensemble::Managed(_) => Vec::new(),
+        let (own, servers) = match &config.ensemble {
+            Ensemble::ZooCfg { my_id, servers, .. } => (Some(*my_id), servers.clone()),
+            Ensemble::Standalone | Ensemble::Managed(_) => (None, Vec::new()),
         };
         Neighbours {
             servers,
-            client_port: config.clients.as_ref().map(|listen| listen.port),
+            own,
+            clients: config.clients.clone(),
+            is_in_chart: config.is_in_chart,
             follows: config.follow.is_some(),
         }
     }
@@ -46,20 +68,69 @@ impl Neighbours {
     pub(crate) async fn occupant(&self, node: PeerNode) -> Option<Occupant> {
         let server = self.servers.iter().find(|server| PeerNode::of(server).name == node.name)?;
         let host = &server.peer.host;
-        // A file that was written for zkd may repeat a port for members as the unused election port.
-        let is_shared = self.servers.iter().any(|other| other.peer.port == server.election_port);
-        let client_port = server.clients.as_ref().map(|listen| listen.port).or(self.client_port);
-        let (elects, mode, listens) = tokio::join!(
-            async { !is_shared && stays_open(host, server.election_port).await },
-            async { srvr(host, client_port?).await.ok().filter(|answer| answer.contains("\nMode: ")) },
-            stays_open(host, server.peer.port),
-        );
+        let (elects, mode, listens) =
+            tokio::join!(self.elects(server), self.mode(server), stays_open(host, server.peer.port));
         match (elects, mode, listens) {
             (true, ..) if !self.follows => Some(Occupant::ZooKeeper),
             (_, Some(answer), _) if !self.follows || answer.contains("zkd") => Some(Occupant::Serving),
             _ => listens.then_some(Occupant::Silent),
         }
     }
+
+    /// Whether another program answers at this server's own port for clients.
+    pub(crate) async fn serves_here(&self) -> bool {
+        let Some(Listen { host, port }) = &self.clients else { return false };
+        let host = host.clone().filter(|host| !host.is_unspecified()).or_else(|| Host::parse("127.0.0.1"));
+        async { say(&host?, *port, "srvr").await.ok() }.await.is_some_and(|answer| !answer.is_empty())
+    }
+
+    /// Asks the other participants. It reports less if ZooKeeper allows neither `mntr` nor `conf`.
+    pub(crate) async fn running_zookeeper(&self) -> RunningZooKeeper {
+        let voters = || self.servers.iter().filter(|server| server.role == Role::Participant);
+        let look = async |server| {
+            let (elects, mode) =
+                tokio::join!(timeout(GLANCE, self.elects(server)), timeout(GLANCE, self.mode(server)));
+            let elects = elects == Ok(true);
+            // A busy ZooKeeper gets the whole time.
+            let mode = if elects && mode.is_err() { self.mode(server).await } else { mode.ok().flatten() };
+            (elects, mode.filter(|answer| !answer.contains("zkd")).map(|answer| (server, answer)))
+        };
+        let found = join_all(voters().filter(|server| Some(server.id) != self.own).map(look)).await;
+        let Some((server, mode)) = found.iter().find_map(|(_, serving)| serving.as_ref()) else {
+            let serves = 2 * found.iter().filter(|(elects, _)| *elects).count() > voters().count();
+            return RunningZooKeeper { serves, ..RunningZooKeeper::default() };
+        };
+        let in_chart = async { self.is_in_chart && stays_open(&server.peer.host, CHART_TLS_PORT).await };
+        let (figures, settings, in_chart) =
+            tokio::join!(self.ask(server, "mntr"), self.ask(server, "conf"), in_chart);
+        let text = [figures, settings].map(Option::unwrap_or_default).join("\n");
+        let number = |key| text.lines().find_map(|line| line.strip_prefix(key)?.trim().parse::<usize>().ok());
+        let lines = Some(text.matches(":participant").count()).filter(|lines| *lines > 0);
+        RunningZooKeeper {
+            serves: true,
+            voters: lines.or(number("zk_quorum_size")).or(mode.contains("Mode: standalone").then_some(1)),
+            has_tls: in_chart || number("secureClientPort=").is_some_and(|port| port > 0),
+        }
+    }
+
+    async fn elects(&self, server: &Server) -> bool {
+        // A file that was written for zkd may repeat a port for members as the unused election port.
+        self.servers.iter().all(|other| other.peer.port != server.election_port) && elects(server).await
+    }
+
+    /// Returns the answer to `srvr`, if the server serves clients.
+    async fn mode(&self, server: &Server) -> Option<String> {
+        self.ask(server, "srvr").await.filter(|answer| answer.contains("\nMode: "))
+    }
+
+    async fn ask(&self, server: &Server, word: &str) -> Option<String> {
+        say(&server.peer.host, server.clients.as_ref().or(self.clients.as_ref())?.port, word).await.ok()
+    }
+}
+
+/// Whether the election port of a server is open. zkd never listens there.
+pub(crate) async fn elects(server: &Server) -> bool {
+    stays_open(&server.peer.host, server.election_port).await
 }
 
 /// Whether certainly no program runs in the place of a server: its host refuses all ports, or has no address. Either could
@@ -93,10 +164,10 @@ async fn stays_open(host: &Host, port: u16) -> bool {
     timeout(HOLD, tokio::io::copy(&mut connection, &mut tokio::io::sink())).await.is_err()
 }
 
-async fn srvr(host: &Host, port: u16) -> io::Result<String> {
+async fn say(host: &Host, port: u16, word: &str) -> io::Result<String> {
     let mut connection = connect(host, port).await?;
-    connection.write_all(b"srvr").await?;
+    connection.write_all(word.as_bytes()).await?;
     let mut answer = String::new();
-    timeout(LIMIT, connection.take(SRVR_BYTES_MAX).read_to_string(&mut answer)).await??;
+    timeout(LIMIT, connection.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)).await??;
     Ok(answer)
 }

@@ -1,6 +1,6 @@
 //! Refuses to start with an empty tree in a directory that contains data of Apache ZooKeeper or an unfinished import.
 //!
-//! `zkd import` reads ZooKeeper's snapshots and logs, and the server does not. To its clients, an empty tree would look
+//! Only `zkd import` and a swap read ZooKeeper's snapshots and logs. To its clients, an empty tree would look
 //! like the loss of all data. A second, outdated log is refused for a similar reason.
 
 use std::io;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 /// The folder of ZooKeeper's files, in `dataDir` and in `dataLogDir`. zkd has no such folder, but reports its
 /// directories with it, because monitoring tools append it to the values of `zoo.cfg` before they compare them.
-pub const FOLDER: &str = "version-2";
+pub use zke_zookeeper_files::FOLDER;
 /// The file that zkd writes first into a `dataDir`: see [`zke_storage::Identity`].
 pub(super) const IDENTITY: &str = "identity";
 /// The file name prefixes of our own snapshots. An import and an offline restore write a snapshot before the identity.
@@ -19,7 +19,8 @@ const LOG: &str = "log-000";
 #[derive(Debug, thiserror::Error)]
 pub enum OldData {
     #[error(
-        "{} is data of Apache ZooKeeper. To keep the data, run zkd import --from {source_dirs} --data-dir NEW and start zkd with \
+        "{} is data of Apache ZooKeeper. To continue with it in place, set zke.replaceZooKeeper=true on all servers: see \
+         docs/tasks/move-in.md. Or run zkd import --from {source_dirs} --data-dir NEW and start zkd with \
          the directory NEW. In an ensemble, do that on one server, with --myid N and a --from for each server. On the \
          other servers, or to begin with an empty tree, move version-2 elsewhere, or do not mount its volume",
         file.display()
@@ -54,6 +55,12 @@ pub enum OldData {
 /// # Errors
 /// [`OldData`].
 pub fn refuse(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
+    refuse_unfinished(data_dir, log_dir)?;
+    if data_dir.join(IDENTITY).exists() { Ok(()) } else { refuse_zookeeper(data_dir, log_dir) }
+}
+
+/// Like [`refuse`], for the files of zkd alone.
+pub(crate) fn refuse_unfinished(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
     if data_dir.join(IDENTITY).exists() {
         return Ok(());
     }
@@ -63,7 +70,7 @@ pub fn refuse(data_dir: &Path, log_dir: &Path) -> Result<(), OldData> {
             .map_err(|source| OldData::Unreadable { folder: log_dir.to_owned(), source })?;
         return Err(log.map_or(OldData::Unfinished { file }, |file| OldData::NoIdentity { file }));
     }
-    refuse_zookeeper(data_dir, log_dir)
+    Ok(())
 }
 
 /// Checks the `dataDir` and `dataLogDir` of other images, unless zkd has used `data_dir` before. A compose file in which

@@ -78,7 +78,7 @@ fn unready(daemon: &Daemon) -> Option<String> {
     if let Serving::No(reason) = status.serving
         && !status.serving.is_ready()
     {
-        return Some(reason.to_string());
+        return daemon.clients.member.swap().and_then(|swap| swap.problem()).or(Some(reason.to_string()));
     }
     if !status.is_voter() && in_chart.is_none_or(Readiness::needs_vote) {
         return Some("this member has no vote yet".to_owned());

@@ -66,6 +66,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
         _ => daemon.port_problem().or(shortage(true)),
     };
     let problem = daemon.in_chart.as_ref().and_then(|pod| pod.problem(&status)).or(problem);
+    let problem = member.swap().and_then(|swap| swap.problem()).or(problem);
     let (close_ticket, closed_on_request) = *daemon.insight.closing.lock();
     let listen = daemon.client_address.borrow().clone().or(daemon.config.security.secure_clients.clone());
     // Another program may answer at a port that this process has not opened.

@@ -29,7 +29,7 @@ pub fn missing_variable() -> Option<(&'static str, &'static str)> {
 
 /// Creates the pools for clients. Without a configured memory limit, that of the container applies.
 pub fn accounts(configured: Limits) -> Arc<Accounts> {
-    let memory_bytes = configured.memory_bytes.or_else(container::memory_limit_bytes).and_then(as_limit);
+    let memory_bytes = limit_bytes(configured);
     if let Some(bytes) = memory_bytes {
         tracing::info!(
             memory_limit_mib = bytes >> 20,
@@ -53,12 +53,17 @@ pub fn measurement(configured: Limits, accounts: Arc<Accounts>) -> MeasureMemory
     })
 }
 
+/// Returns the configured memory limit, or else that of the container.
+pub(crate) fn limit_bytes(configured: Limits) -> Option<usize> {
+    configured.memory_bytes.or_else(container::memory_limit_bytes).and_then(as_limit)
+}
+
 fn as_limit(bytes: usize) -> Option<usize> {
     ((bytes as u64) < UNLIMITED_BYTES).then_some(bytes)
 }
 
 /// Returns the resident memory without mapped files, which the kernel can reclaim. 0 if it cannot be measured.
-fn used_bytes() -> usize {
+pub(crate) fn used_bytes() -> usize {
     thread_local! {
         static LAST: Cell<Option<(Instant, usize)>> = const { Cell::new(None) };
     }

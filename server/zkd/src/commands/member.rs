@@ -72,7 +72,7 @@ impl MemberTarget {
     }
 }
 
-async fn open_socket(socket: &Path) -> Outcome<AdminClient<Channel>> {
+pub(super) async fn open_socket(socket: &Path) -> Outcome<AdminClient<Channel>> {
     let exists = links::check(socket).and_then(|()| socket.try_exists());
     if !exists.map_err(|error| Failure::io(format_args!("open {}", socket.display()), &error))? {
         let message = format!(

@@ -377,6 +377,7 @@ async fn call(client: &mut AdminClient<tonic::transport::Channel>, method: Metho
         }
         Method::Inspect => client.inspect(api::InspectRequest::default()).await.map(drop),
         Method::Follow => client.follow(api::FollowMessage::default()).await.map(drop),
+        Method::HandBack => client.hand_back(api::HandBackRequest::default()).await.map(drop),
         Method::Restart => client.restart(api::RestartRequest::default()).await.map(drop),
         Method::Snapshot => client.snapshot(api::SnapshotRequest {}).await.map(drop),
         Method::ReadLog => client.read_log(api::ReadLogRequest::default()).await.map(drop),

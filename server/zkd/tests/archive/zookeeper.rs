@@ -28,7 +28,9 @@ const SNAPSHOT_EVERY: usize = 700;
 
 /// The command that starts ZooKeeper. `compression` is that of its snapshots: `gz`, `snappy`, or nothing.
 pub fn command(jars: &str, compression: &str) -> Vec<String> {
-    let jars = env::var(jars).expect("cargo xtask migration says where ZooKeeper's jars are");
+    // The servers of 3.6 and 3.7 need libraries that only the second folder has.
+    let [jars, newest] = [jars, JARS]
+        .map(|name| env::var(name).expect("cargo xtask migration says where ZooKeeper's jars are"));
     let command = [
         "java",
         "-Xmx300m",
@@ -37,7 +39,7 @@ pub fn command(jars: &str, compression: &str) -> Vec<String> {
         &format!("-Dzookeeper.snapshot.compression.method={compression}"),
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
         "-cp",
-        &format!("{jars}/*"),
+        &format!("{jars}/*:{newest}/*"),
         QUORUM_PEER,
     ];
     command.map(str::to_owned).to_vec()
@@ -52,7 +54,7 @@ fn start(jars: &str, data_dir: &Path, compression: &str) -> Server {
 }
 
 /// Connects with a session timeout that is long enough for a slow run.
-fn connect(server: SocketAddr, request: ConnectRequest) -> (Raw, ConnectResponse) {
+pub fn connect(server: SocketAddr, request: ConnectRequest) -> (Raw, ConnectResponse) {
     let mut client = Raw::dial(server);
     let granted = client.ask_session(&ConnectRequest { timeout_ms: 40_000, ..request });
     (client, granted)
@@ -139,7 +141,7 @@ fn walk(server: SocketAddr) -> NodesByPath {
 }
 
 /// Reconnects a client with the session that ZooKeeper gave it.
-fn comes_back(server: SocketAddr, granted: &ConnectResponse) -> Raw {
+pub fn comes_back(server: SocketAddr, granted: &ConnectResponse) -> Raw {
     let (client, again) =
         connect(server, ConnectRequest { last_zxid_seen: Zxid(1), ..raw::same_session(granted) });
     assert_eq!(again.session_id, granted.session_id, "the session goes on");

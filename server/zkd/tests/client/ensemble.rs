@@ -33,6 +33,7 @@ pub async fn standalone(config: &Config, hub: Arc<Hub>) -> MemberHandle {
             ..Options::default()
         },
         drivers: Drivers::Threads,
+        swap: None,
         transport: Arc::new(SharedTransport(GrpcTransport::new(Security::Plain))),
         clock: Arc::new(SystemClock),
         memory: Arc::new(|| None),

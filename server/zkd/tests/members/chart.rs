@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use zke_test_client::raw::{self, Raw};
+use zke_zookeeper_files::FENCE;
 
 use crate::ensemble::Members;
 
@@ -42,6 +43,39 @@ fn added_servers_join_the_ensemble_and_a_needed_member_delays_its_stop() {
     start_first(&mut members, false);
     assert!(members[1].wait_end().unwrap().success());
     assert!(!members[1].log().contains("grace period"));
+}
+
+#[test]
+fn the_rule_for_a_first_start_is_also_a_setting() {
+    let mut members = Members::configure(3, &CHART.replace("helmChart", "firstStartNeedsAll"));
+    (0..2).for_each(|member| members[member].launch().unwrap());
+    members[0].wait_logged("a new ensemble needs all of them", 1).unwrap();
+    sleep(Duration::from_secs(2));
+    assert!(!members[0].log().contains("creating a new ensemble"));
+    members.start_all().unwrap();
+}
+
+#[test]
+fn empty_volumes_are_fenced_and_begin_an_ensemble_also_after_they_have_met_a_lost_one() {
+    let mut members = Members::configure(3, &format!("{CHART}zke.replaceZooKeeper=true\n"));
+    let start_empty = |members: &mut Members, member: usize| {
+        let server = &mut members[member];
+        let data = server.data().join("zkd");
+        server.lose_disk(member + 1).unwrap();
+        std::fs::create_dir(&data).unwrap();
+        std::fs::copy(server.data().join("myid"), data.join("myid")).unwrap();
+        server.launch_in(&[("ZKD_DATADIR", data.to_str().unwrap())]).unwrap();
+    };
+    (0..3).for_each(|member| start_empty(&mut members, member));
+    members.wait_serving().unwrap();
+    assert!(members.iter().all(|server| server.data().join("data/version-2").join(FENCE).exists()));
+
+    (1..3).for_each(|member| members[member].kill().unwrap());
+    (1..3).for_each(|member| start_empty(&mut members, member));
+    members[1].wait_logged("added the fence", 2).unwrap();
+    members[0].kill().unwrap();
+    start_empty(&mut members, 0);
+    members.wait_serving().unwrap();
 }
 
 #[test]

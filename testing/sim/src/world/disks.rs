@@ -96,9 +96,14 @@ impl World {
 
     /// Returns a machine's disk as it would be if its process ended in this way.
     pub fn copy_disk_after(&self, member: usize, how: End) -> SimDisk {
-        self.inner.watch.has_old_disks.store(true, Relaxed);
+        self.allow_several_histories();
         let copy = self.disk(member).fork();
         if how == End::PowerLoss { copy.crash() } else { copy.kill() }
+    }
+
+    /// Stops the comparison of the states that members have at the same index.
+    pub(crate) fn allow_several_histories(&self) {
+        self.inner.watch.has_old_disks.store(true, Relaxed);
     }
 
     /// Replaces the disk of a machine with a new, empty one.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use zke_consensus::runtime::clock::RuntimeClock;
-use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Memory, Options, Setup, StartError};
+use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Memory, Options, Setup, StartError, Swap};
 use zke_front::admission::account::Accounts;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -100,6 +100,7 @@ impl World {
             newest_apply_level,
             wall_ahead_ms: Arc::default(),
             memory: Arc::default(),
+            swap: None,
         });
         machines.len() - 1
     }
@@ -124,6 +125,10 @@ impl World {
     /// Sets the memory limit of a machine, and the use that its process measures.
     pub fn set_memory(&self, member: usize, memory: Option<Memory>) {
         *self.inner.machines.lock()[member].memory.lock() = memory;
+    }
+
+    pub(crate) fn set_swap(&self, member: usize, swap: Arc<Swap>) {
+        self.inner.machines.lock()[member].swap = Some(swap);
     }
 
     /// Tries once to start a process on a machine that has none. Returns whether it started.
@@ -217,6 +222,7 @@ impl World {
             clock: Arc::new(RuntimeClock::<SimRuntime>::starting_now(wall_ahead_ms)),
             observer: witness.clone(),
             memory: Arc::new(move || *memory.lock()),
+            swap: self.inner.machines.lock()[member].swap.take(),
         };
         let time = ProcessTime::default();
         let ensemble = time.run(Member::start(setup)).await?;

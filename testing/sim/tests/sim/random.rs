@@ -60,6 +60,11 @@ fn no_seed_disturbs_a_client_during_short_stalls() {
     run_all(Scenario::Stalls, 8);
 }
 
+#[test]
+fn no_seed_loses_a_write_in_a_swap_or_on_the_way_back() {
+    run_all(Scenario::Swap, 6);
+}
+
 /// Runs the selected seeds. If they include the default ones, they must apply every kind of command of the scenario.
 fn run_all(scenario: Scenario, default_count: u64) {
     let seeds = seeds(default_count);
@@ -80,7 +85,9 @@ fn run_all(scenario: Scenario, default_count: u64) {
         );
         if !outcome.findings.is_empty() {
             let lines = outcome.lines.iter().map(ToString::to_string);
-            lines.filter(|line| line.contains("| stalls: ")).for_each(|line| println!("{line}"));
+            lines
+                .filter(|line| line.contains("| stalls: ") || line.contains("| swap: "))
+                .for_each(|line| println!("{line}"));
             println!("{outcome}");
             failed.push(seed);
         }

@@ -8,12 +8,15 @@ use zke_tree::MemberId;
 
 use super::{Ballot, FoundingRequest, InitialConfig, Record};
 use crate::membership::probe::ProbeAnswer;
+use crate::membership::swap::standing::{Standing, SwapAnswer};
 use crate::types::codec::{Decoded, Decoder, put_blob, put_ensemble, put_nodes};
 
 const STATUS: u8 = 1;
 const PROMISE: u8 = 2;
 const AGREE: u8 = 3;
 const ANNOUNCE: u8 = 4;
+const SWAP: u8 = 5;
+const HAND_BACK: u8 = 6;
 
 /// The answer to a [`FoundingRequest`]: the state of the server after it has applied or refused the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub(crate) struct Answer {
     /// The member id that this server's ensemble has recorded for the name of the requesting server.
     pub in_your_place: Option<MemberId>,
     pub record: Record,
+    /// Only in the answer to a question about a swap, which earlier releases do not ask.
+    pub swap: Option<SwapAnswer>,
 }
 
 impl FoundingRequest {
@@ -31,6 +36,8 @@ impl FoundingRequest {
         let mut out = BytesMut::new();
         match self {
             FoundingRequest::Status => out.put_u8(STATUS),
+            FoundingRequest::Swap => out.put_u8(SWAP),
+            FoundingRequest::HandBack => out.put_u8(HAND_BACK),
             FoundingRequest::Announce(lines) => {
                 out.put_u8(ANNOUNCE);
                 put_blob(&mut out, lines.as_bytes());
@@ -52,6 +59,8 @@ impl FoundingRequest {
         let mut decoder = Decoder::new(bytes, "a first-start request");
         let question = match decoder.u8()? {
             STATUS => FoundingRequest::Status,
+            SWAP => FoundingRequest::Swap,
+            HAND_BACK => FoundingRequest::HandBack,
             PROMISE => FoundingRequest::Promise(ballot(&mut decoder)?),
             AGREE => FoundingRequest::Agree(ballot(&mut decoder)?, initial_config(&mut decoder)?),
             ANNOUNCE => FoundingRequest::Announce(decoder.string()?),
@@ -63,12 +72,17 @@ impl FoundingRequest {
 }
 
 impl Answer {
+    pub fn standing(&self) -> Option<Standing> {
+        self.swap.as_ref().map(|swap| swap.standing)
+    }
+
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::from(&self.disk.encode()[..]);
         out.put_u32(self.participants.len() as u32);
         self.participants.iter().for_each(|name| put_blob(&mut out, name.as_bytes()));
         out.put_u64(self.in_your_place.map_or(0, |member| member.0));
         out.put_slice(&self.record.encode());
+        self.swap.iter().for_each(|swap| swap.put(&mut out));
         out.freeze()
     }
 
@@ -81,6 +95,7 @@ impl Answer {
             participants: (0..participants).map(|_| decoder.string()).collect::<Decoded<_>>()?,
             in_your_place: Some(MemberId(decoder.u64()?)).filter(|member| member.0 != 0),
             record: Record::read(&mut decoder)?,
+            swap: if decoder.is_at_end() { None } else { Some(SwapAnswer::read(&mut decoder)?) },
         };
         decoder.end()?;
         Ok(answer)

@@ -30,8 +30,8 @@ impl Occupant {
         match self {
             Occupant::ZooKeeper => format!(
                 "{node} is a running Apache ZooKeeper: its election port is open. zkd cannot join it, and a new \
-                 ensemble would be empty. Stop all servers, run `zkd import` on the one with the newest data, and \
-                 start that one first: see docs/tasks/migrate.md"
+                 ensemble would be empty. Start zkd on ZooKeeper's directories with zke.replaceZooKeeper=true, or stop all \
+                 servers and run `zkd import`: see docs/tasks/move-in.md"
             ),
             Occupant::Serving => format!(
                 "{node} serves clients, but does not answer as a member ({error}), and a new ensemble would be empty. \

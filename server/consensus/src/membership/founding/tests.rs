@@ -56,6 +56,7 @@ fn answered(servers: &str) -> (Vec<InitialServer>, Vec<Result<Answer, String>>) 
             disk: ProbeAnswer { member: member(server), ensemble, name: node(server).name },
             participants: participants.clone(),
             in_your_place: None,
+            swap: None,
             record: Record { met, ..Record::new(member(server)) },
         };
         if kind == '-' { Err("no answer".to_owned()) } else { Ok(answer) }

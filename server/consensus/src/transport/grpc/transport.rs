@@ -363,6 +363,10 @@ impl Transport for SharedTransport {
         self.0.location.as_ref()
     }
 
+    fn socket_of(&self, address: &str) -> Option<SocketAddr> {
+        self.0.resolver.last(address).first().copied()
+    }
+
     fn learn(&self, address: &str, source: SocketAddr) {
         self.0.resolver.learn(address, source);
     }

@@ -8,13 +8,13 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zke_consensus::{OldSessions, Restoration, import_offline};
+use zke_consensus::{OldPosition, OldSessions, Restoration, Swap, import_offline};
 use zke_report::ZooKeeper;
 use zke_storage::disk::replace_file;
 use zke_storage::{ArchiveHeader, ArchiveWriter, LogId};
-use zke_tree::{EnsembleId, MemberId, State, StateBuilder, StoredNode, is_session_id};
-use zke_wire::{SessionId, Zxid};
-use zke_zookeeper_files::{DataTree, Position, Progress, Restored, session_password};
+use zke_tree::{EnsembleId, MemberId, State};
+use zke_wire::Zxid;
+use zke_zookeeper_files::{Position, Progress, Restored};
 
 use super::import_source::{Files, Source};
 use crate::commands::ReportTo;
@@ -23,6 +23,7 @@ use crate::commands::blank_member::{ArchiveParams, BlankMember, Chunks};
 use crate::commands::disk::directories::{Directories, member_name};
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
 use zkd::config::LOG_SEGMENT_BYTES;
+use zkd::existing_data::import::{Converted, convert};
 use zkd::membership::random_ensemble_id;
 
 /// Bytes that are encoded before they are sent.
@@ -101,14 +102,24 @@ impl Import {
         let accepted = directories.iter().map(Files::accepted_epoch).max().unwrap_or_default();
         let epoch_above = u64::try_from(accepted).unwrap_or_default().max(self.member.epoch_above);
         let place = match &target {
-            Some(target) => self.fill_directory(target, state, epoch_above)?,
+            Some(target) => {
+                // With an accepted loss, the log continues after the imported state.
+                let end = self.accept_loss.and_then(|_| newest.position().ok()).unwrap_or(summary.position);
+                self.fill_directory(target, state, epoch_above, end)?
+            }
             None => self.fill_member(state, epoch_above)?,
         };
         Ok(Report::succeeded(format!("{summary} of {} {place}", newest.path().display())))
     }
 
     /// Writes the data directory. Returns a message that says where the data is, and what to do next.
-    fn fill_directory(&self, target: &Directories, state: State, epoch_above: u64) -> Outcome<String> {
+    fn fill_directory(
+        &self,
+        target: &Directories,
+        state: State,
+        epoch_above: u64,
+        end: Position,
+    ) -> Outcome<String> {
         let asked = Restoration {
             ensemble: random_ensemble_id(),
             address: String::new(),
@@ -120,6 +131,8 @@ impl Import {
         let fresh = rand::random::<u64>().max(1);
         import_offline(&disk, &log_disk, LOG_SEGMENT_BYTES, &member_name(myid), fresh, asked, state)
             .map_err(|error| because(&error))?;
+        Swap::record_import(&disk, OldPosition { epoch: end.epoch, zxid: end.zxid })
+            .map_err(|error| storage(&error))?;
         if let Some(myid) = self.myid {
             replace_file(&disk, "myid", myid.to_string().as_bytes()).map_err(|error| storage(&error))?;
         }
@@ -162,39 +175,19 @@ fn read(directory: &Files, on_loss: OnLoss) -> Outcome<(State, Summary)> {
     if matches!(directory, Files::Snapshot(_)) {
         eprintln!("a snapshot lacks all later writes, and may lack some that were made while it was written");
     }
-    let Restored { mut tree, zxid, epoch, .. } = restored;
-    let ended = settle_owners(&mut tree, zxid)?;
-    let sessions = tree.sessions().len();
-    let state = into_state(tree, zxid)?;
+    if matches!(directory, Files::Directory(directory) if directory.is_fenced()) {
+        eprintln!(
+            "warning: zkd has replaced this ZooKeeper in place. If zkd has served, these files lack its writes"
+        );
+    }
+    let Restored { tree, zxid, epoch, .. } = restored;
+    let converted = convert(tree, zxid, &mut |note| eprintln!("{note}"));
+    let Converted { state, ended } = converted.map_err(|why| Failure::new(Reason::InvalidRequest, why))?;
+    let sessions = state.session_count();
     // Count nodes as `srvr` does, so that users can compare.
     let position = Position { epoch, zxid };
     let summary = Summary { nodes: state.node_count(), sessions, ended, position };
     Ok((state, summary))
-}
-
-/// Converts or deletes the nodes whose owner is not valid in zkd. Returns the number of ended sessions.
-fn settle_owners(tree: &mut DataTree, zxid: i64) -> Outcome<usize> {
-    let may_be = |id: i64| is_session_id(SessionId(id));
-    let converted = tree.convert_old_ttls();
-    if converted > 0 {
-        eprintln!("converted {converted} TTL nodes of ZooKeeper 3.5.3");
-    }
-    if let Some(path) = tree.ephemeral_parent(may_be) {
-        let message = format!(
-            "cannot import {path:?}, because it is stored as an ephemeral node but has children: in ZooKeeper, \
-             copy the children that you need to a persistent node, and then delete this one"
-        );
-        return Err(Failure::new(Reason::InvalidRequest, message));
-    }
-    let before = tree.nodes().len();
-    // After a reconnect, clients are notified only of changes after the last zxid that they have seen. The new ensemble
-    // begins in a much later epoch, so it does not use this zxid.
-    let ended = tree.end_sessions(zxid.saturating_add(1), may_be);
-    let deleted = before - tree.nodes().len();
-    if deleted > 0 {
-        eprintln!("left out {deleted} ephemeral nodes, because their sessions have ended");
-    }
-    Ok(ended)
 }
 
 fn expect_all(restored: &Restored, on_loss: OnLoss) -> Outcome<()> {
@@ -282,33 +275,6 @@ fn newest(directories: &[Files]) -> Outcome<&Files> {
         .ok_or_else(|| Failure::new(Reason::InvalidRequest, "name a directory"))
 }
 
-/// Converts a tree. Each node is freed after its conversion, so that a large tree is not in memory twice.
-fn into_state(tree: DataTree, zxid: i64) -> Outcome<State> {
-    let mut builder = StateBuilder::default();
-    for (id, timeout_ms) in tree.sessions() {
-        builder.add_session(SessionId(id), session_password(id), timeout_ms);
-    }
-    for (path, node) in tree.into_nodes() {
-        let (stat, acl) = (node.stat, node.acl.unwrap_or_default());
-        let stored = StoredNode {
-            path: &path,
-            data: node.data.as_deref(),
-            acl: &acl,
-            czxid: Zxid(stat.czxid),
-            mzxid: Zxid(stat.mzxid),
-            pzxid: Zxid(stat.pzxid),
-            ctime_ms: stat.ctime_ms,
-            mtime_ms: stat.mtime_ms,
-            version: stat.version,
-            cversion: stat.cversion.into(),
-            aversion: stat.aversion,
-            owner: stat.ephemeral_owner,
-        };
-        builder.add_node(&stored).map_err(|error| Failure::new(Reason::InvalidRequest, error.to_string()))?;
-    }
-    Ok(builder.finish(Zxid(zxid)))
-}
-
 struct Summary {
     nodes: usize,
     sessions: usize,
@@ -350,24 +316,5 @@ impl Line {
         if self.is_shown {
             let _ = write!(io::stderr(), "\r\x1b[K");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use zke_zookeeper_files::{Node, Stat};
-
-    use super::*;
-
-    #[test]
-    fn nodes_of_ended_sessions_are_deleted_after_the_last_zxid_that_clients_have_seen() {
-        let mut tree = DataTree::default();
-        for (path, ephemeral_owner) in [("", 0), ("/ended", 7)] {
-            let node = Node { data: None, acl: None, stat: Stat { ephemeral_owner, ..Stat::default() } };
-            tree.add_node(path.to_owned(), node).unwrap();
-        }
-        assert_eq!(settle_owners(&mut tree, 9).ok(), Some(0));
-        let nodes: Vec<_> = tree.nodes().map(|(path, node)| (path, node.stat.pzxid)).collect();
-        assert_eq!(nodes, [("", 10)]);
     }
 }

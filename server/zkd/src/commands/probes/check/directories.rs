@@ -10,7 +10,7 @@ use zke_storage::disk::links;
 use super::{as_server, is_own};
 use crate::commands::disk::target_directory::is_same;
 use zkd::config::{Config, Ensemble, Report, read_myid};
-use zkd::existing_data::old_data;
+use zkd::existing_data::{old_data, swap};
 use zkd::files::writable::expect_writable;
 
 pub(super) fn check(config: &Config, report: &mut Report) {
@@ -50,7 +50,10 @@ fn refusals(config: &Config) -> Vec<Error> {
     if matches!(config.ensemble, Ensemble::ZooCfg { .. }) {
         errors.extend(read_myid(data).err().map(Error::from));
     }
-    errors.extend(old_data::refuse(data, log).err().map(Error::from));
+    errors.extend(match config.replaces_zookeeper {
+        true => swap::expect_permissions(config).err(),
+        false => old_data::refuse(data, log).err().map(Error::from),
+    });
     if !is_same(data, log) {
         errors.extend(old_data::refuse_second_log(data).err().map(Error::from));
     }

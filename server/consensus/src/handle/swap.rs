@@ -1,0 +1,238 @@
+//! Takes the steps of a swap and of its way back: see [`crate::membership::swap`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::AsyncRuntime;
+use zke_net::causes::chain;
+use zke_tree::EnsembleId;
+
+use crate::admin_error::AdminError;
+use crate::handle::restoration::{OldSessions, Restoration};
+use crate::handle::status::Role;
+use crate::handle::{MemberHandle, Parts};
+use crate::link::serving::Serving;
+use crate::membership::founding::{Answer, Decision, FoundingRequest, InitialServer};
+use crate::membership::swap::standing::{Phase, Standing};
+use crate::membership::swap::{Swap, SwapError, way_back, way_in};
+use crate::transport::peer::Transport as _;
+
+/// The pause between two questions while the servers take their steps. Clients wait meanwhile.
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause while a server is missing. A ZooKeeper in its place logs an error for each question.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+/// The time for which a reason to wait must last before it is logged, in milliseconds.
+const LASTING_MS: u64 = 1_000;
+/// Time limit for one attempt to catch up before an export.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(3);
+
+/// The state of a hand-back on all servers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HandBack {
+    /// It has not begun, and nothing is known that would stop it.
+    Possible,
+    /// It has begun, and waits for this reason.
+    Waiting(String),
+    Done,
+}
+
+impl<R: AsyncRuntime> MemberHandle<R> {
+    /// `None` without `zke.replaceZooKeeper`.
+    pub fn swap(&self) -> Option<&Arc<Swap>> {
+        self.parts.promises.swap.as_ref()
+    }
+
+    /// Returns when the disk belongs to an ensemble, or may create an empty one. After an import, it never returns,
+    /// because the process restarts.
+    pub(super) async fn swap_in(
+        &self,
+        random: EnsembleId,
+        listed: &[InitialServer],
+    ) -> Result<(), AdminError> {
+        let (Some(swap), core) = (self.swap(), &self.parts.core) else { return Ok(()) };
+        let mut untold_since_ms = None;
+        while core.member.identity().ensemble.is_none() {
+            let answers = self.ask_all(listed, &FoundingRequest::Swap).await?;
+            self.learn_sockets(listed, &answers);
+            let own = (core.member.name(), swap.standing());
+            let why = match way_in::next(listed, own, &answers, core.options.is_in_chart) {
+                way_in::Step::Advance(next) => {
+                    self.advance(swap, next)?;
+                    continue;
+                }
+                way_in::Step::Import { epoch_above } => {
+                    return self.import(swap, random, listed, epoch_above).await;
+                }
+                way_in::Step::BeginEmpty => return Ok(()),
+                way_in::Step::Wait(why) if listed.len() == 1 => return Err(AdminError::Refused(why)),
+                way_in::Step::Wait(why) => Some(why),
+                way_in::Step::WaitAsUsual => match self.decide(listed, &answers, false) {
+                    Decision::Outside { why, .. } | Decision::Wait { why } => Some(why),
+                    Decision::Found { .. } => None,
+                },
+            };
+            let now_ms = core.clock.boot_ms();
+            if std::mem::replace(&mut *swap.problem.lock(), why.clone()) != why {
+                untold_since_ms = Some(now_ms);
+            } else if untold_since_ms.take_if(|since_ms| now_ms >= *since_ms + LASTING_MS).is_some() {
+                tracing::warn!(reason = why, "waiting to become a member");
+            }
+            R::sleep(if untold_since_ms.is_some() { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
+        }
+        swap.problem.lock().take();
+        // This disk has created an empty ensemble.
+        if swap.is_undecided() {
+            self.advance(swap, Standing::joined(swap.standing().files.position))?;
+        }
+        Ok(())
+    }
+
+    async fn import(
+        &self,
+        swap: &Swap,
+        ensemble: EnsembleId,
+        listed: &[InitialServer],
+        epoch_above: u64,
+    ) -> Result<(), AdminError> {
+        let state = swap.tree.lock().take().ok_or(SwapError::Withdrawn)?;
+        tracing::info!(%ensemble, zxid = %state.last_zxid(), nodes = state.node_count(), "importing the newest copy");
+        let own = listed.iter().find(|server| server.node.name == self.parts.core.member.name());
+        let address = own.map(|own| own.node.address.clone()).unwrap_or_default();
+        let asked = Restoration { ensemble, address, epoch_above, sessions: OldSessions::Keep };
+        self.begin_with(self.parts.core.member.id(), asked, move || Ok(state)).await?;
+        std::future::pending().await
+    }
+
+    /// Tries the servers that have not answered at the addresses at which the others reach them.
+    fn learn_sockets(&self, listed: &[InitialServer], answers: &[Result<Answer, String>]) {
+        let is_silent = |address: &str| {
+            listed.iter().zip(answers).any(|(it, answer)| it.node.address == address && answer.is_err())
+        };
+        let reported =
+            answers.iter().flatten().flat_map(|answer| &answer.swap).flat_map(|swap| &swap.sockets);
+        for (address, socket) in reported.filter(|(address, _)| is_silent(address)) {
+            self.parts.addresses.learn(address, *socket);
+        }
+    }
+
+    fn advance(&self, swap: &Swap, next: Standing) -> Result<(), AdminError> {
+        let was_unfenced = swap.standing().phase == Phase::Unfenced;
+        swap.advance(next)?;
+        if was_unfenced {
+            tracing::info!("added the fence: ZooKeeper starts on this volume only after a hand-back");
+        }
+        if next.phase.is_handing_back() {
+            self.parts.core.member.hand_back();
+            self.parts.serving.review();
+            swap.woken.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Asks all servers about a hand-back, and changes nothing. Fails if it has not begun, and would not succeed.
+    pub async fn check_hand_back(&self, listed: &[InitialServer]) -> Result<HandBack, AdminError> {
+        let (servers, ensemble) = (self.all_servers(listed), self.parts.core.member.identity().ensemble);
+        let answers = self.ask_all(&servers, &FoundingRequest::HandBack).await?;
+        if answers.iter().flatten().filter_map(Answer::standing).any(|it| it.phase.is_handing_back()) {
+            let obstacle = way_back::obstacle(&servers, ensemble, &answers, Phase::HandedBack);
+            return Ok(obstacle.map_or(HandBack::Done, HandBack::Waiting));
+        }
+        let obstacle = match self.serving().get() {
+            Serving::No(reason) => {
+                Some(self.swap().and_then(|swap| swap.problem()).unwrap_or(reason.to_string()))
+            }
+            Serving::Yes => way_back::obstacle(&servers, ensemble, &answers, Phase::Joined),
+        };
+        obstacle.map_or(Ok(HandBack::Possible), |why| Err(AdminError::Refused(why)))
+    }
+
+    /// Makes this member stop serving permanently. The others follow, and the rest needs no caller. Call this on the
+    /// thread of [`MemberHandle::run_hand_back`].
+    pub fn begin_hand_back(&self) -> Result<(), AdminError> {
+        let Some(swap) = self.swap().filter(|swap| swap.standing().phase == Phase::Joined) else {
+            return Ok(());
+        };
+        self.advance(swap, Standing { phase: Phase::Stopped, ..swap.standing() })
+    }
+
+    /// Takes this member's steps of a hand-back, for as long as it is polled. Returns at once without the setting.
+    pub async fn run_hand_back(&self, listed: &[InitialServer]) {
+        let Some(swap) = self.swap() else { return };
+        loop {
+            if !swap.standing().phase.is_handing_back() {
+                swap.woken.notified().await;
+            }
+            match self.step_back(swap, listed).await {
+                Ok(pause) => R::sleep(pause).await,
+                Err(error) => {
+                    let error = chain(&error);
+                    if swap.problem.lock().replace(error.clone()).as_ref() != Some(&error) {
+                        tracing::warn!(error, "cannot hand the data back yet");
+                    }
+                    R::sleep(IDLE_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    /// Returns the pause before the next step.
+    async fn step_back(&self, swap: &Arc<Swap>, listed: &[InitialServer]) -> Result<Duration, AdminError> {
+        let Parts { core, archives, .. } = &*self.parts;
+        let status = self.status();
+        if core.member.is_handing_back() && status.role == Role::Leader && core.replica.summary().serving {
+            self.set_serving(status.control_epoch, false).await?;
+        }
+        // A member that serves only asks, so that two of them do not wake each other.
+        let question =
+            if core.member.is_handing_back() { FoundingRequest::HandBack } else { FoundingRequest::Swap };
+        let answers = self.ask_all(&self.all_servers(listed), &question).await?;
+        let (own, owned) = (swap.standing(), swap.clone());
+        match way_back::next(own, core.member.identity().ensemble, &answers) {
+            way_back::Step::Stop => self.begin_hand_back()?,
+            way_back::Step::Stage => return self.stage(owned).await,
+            way_back::Step::Install => {
+                drop(archives.run(archives.turn()?, move |_| Ok(owned.install()?)).await?);
+                swap.problem.lock().take();
+                tracing::warn!(zxid = %own.export, "handed the data back: ZooKeeper can start on this volume");
+            }
+            way_back::Step::BeginAgain => {
+                swap.begin_again()?;
+                core.restart.notify_one();
+                return std::future::pending().await;
+            }
+            way_back::Step::Wait if own.phase == Phase::HandedBack => return Ok(IDLE_INTERVAL),
+            way_back::Step::Wait => return Ok(BUSY_INTERVAL),
+        }
+        Ok(Duration::ZERO)
+    }
+
+    /// Writes the export, if the log has ended the service. No later write is acknowledged, and no session expires.
+    async fn stage(&self, swap: Arc<Swap>) -> Result<Duration, AdminError> {
+        let Parts { core, archives, .. } = &*self.parts;
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("export-while-serving") {
+            return Ok(swap.stage(&core.replica.state().read()).map(|()| IDLE_INTERVAL)?);
+        }
+        let caught_up = async {
+            self.wait_applied(self.next_barrier().await?).await;
+            Some(core.replica.clone())
+        };
+        let replica =
+            R::timeout(CATCH_UP_LIMIT, caught_up).await.ok().flatten().ok_or(AdminError::NotCurrent)?;
+        let stage = move |_: &_| {
+            let state = replica.state().read();
+            if replica.is_loading() || state.serving() {
+                return Ok(BUSY_INTERVAL);
+            }
+            Ok(swap.stage(&state).map(|()| Duration::ZERO)?)
+        };
+        Ok(archives.run(archives.turn()?, stage).await?.0)
+    }
+
+    /// The servers of the file, and the members that it lacks.
+    fn all_servers(&self, listed: &[InitialServer]) -> Vec<InitialServer> {
+        let members = self.status().members.into_values();
+        let unlisted = members.filter(|node| listed.iter().all(|server| server.node.name != node.name));
+        listed.iter().cloned().chain(unlisted.map(|node| InitialServer { node, votes: false })).collect()
+    }
+}

@@ -1,0 +1,56 @@
+//! The call that hands the data back to ZooKeeper.
+
+use std::sync::Arc;
+
+use tonic::Status;
+use zke_admin::v1::HandBackResponse;
+use zke_consensus::HandBack;
+
+use super::Front;
+use crate::daemon::Daemon;
+use crate::existing_data::export::{Losses, ended_sessions};
+use crate::membership::Membership;
+
+/// The versions with which `cargo xtask migration --from VERSION` has passed.
+const TESTED: &str = "3.4.14, 3.5.10, 3.6.4, 3.7.2, 3.8.4 and 3.9.5";
+
+pub(super) async fn answer(front: &Front, begins: bool) -> Result<HandBackResponse, Status> {
+    // A connection to a member stays on the runtime that has opened it.
+    let answering = front.raft.spawn(ask(Arc::clone(&front.daemon), begins));
+    answering.await.map_err(|_| Status::unavailable("this process is stopping"))?
+}
+
+async fn ask(daemon: Arc<Daemon>, begins: bool) -> Result<HandBackResponse, Status> {
+    let (member, listed) = (&daemon.clients.member, Membership::of(&daemon.config).listed());
+    let refused = |why: String| Status::failed_precondition(format!("nothing was changed: {why}"));
+    match member.check_hand_back(&listed).await.map_err(|error| refused(error.to_string()))? {
+        HandBack::Possible => {}
+        HandBack::Waiting(message) => {
+            return Ok(HandBackResponse { message, has_begun: true, is_done: false });
+        }
+        HandBack::Done => {
+            return Ok(HandBackResponse { message: String::new(), has_begun: true, is_done: true });
+        }
+    }
+    let reader = member.clone();
+    let counting = tokio::task::spawn_blocking(move || {
+        let state = reader.state().read();
+        (Losses::of(&state), ended_sessions(&state))
+    });
+    let (losses, sessions) = counting.await.map_err(|error| refused(error.to_string()))?;
+    if let Some(why) = losses.obstacle() {
+        return Err(refused(why));
+    }
+    if begins {
+        member.begin_hand_back().map_err(|error| Status::internal(error.to_string()))?;
+    }
+    let message = format!(
+        "All members stop serving permanently, and clients wait until you start ZooKeeper. It must have the same \
+         servers, whose number is {}.\n\
+         Sessions that began in ZooKeeper continue. Those that began in zkd end.\n\
+         {sessions}{losses}\
+         The export was tested with ZooKeeper {TESTED}.",
+        listed.len()
+    );
+    Ok(HandBackResponse { message, has_begun: begins, is_done: false })
+}

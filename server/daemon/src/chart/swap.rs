@@ -1,0 +1,96 @@
+//! Decides when a pod that waits for a swap lets the update pass on to the next ZooKeeper.
+
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use tokio::net::TcpSocket;
+use tokio::time::sleep;
+use zke_consensus::{MemberHandle, PeerNode};
+
+use super::DNS_DELAY_MAX;
+use crate::config::Server;
+use crate::existing_data::neighbours::{elects, is_down};
+
+/// Clients may be waiting.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What runs in the place of another server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Found {
+    ZooKeeper,
+    WaitingZkd,
+    Down,
+    Unknown,
+}
+
+/// Returns true as soon as the next ZooKeeper may be replaced, and false if this disk does not wait for that.
+pub(super) async fn may_continue(member: &MemberHandle, own: &Server, listed: &[Server]) -> bool {
+    let begun = Instant::now();
+    while let Some(swap) = member.swap().filter(|swap| swap.is_undecided()) {
+        let mut searches = Vec::new();
+        for server in listed.iter().filter(|server| *server != own) {
+            searches.push(find(member, own, server));
+        }
+        let found = join_all(searches).await;
+        // The later pods find each other through the first one. Waiting for its name costs no pause.
+        if is_safe(&found, swap.has_intact_files())
+            && (found.contains(&Found::WaitingZkd)
+                || begun.elapsed() >= DNS_DELAY_MAX
+                || is_in_dns(own).await)
+        {
+            return true;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+    false
+}
+
+/// Whether the swap can finish, or ZooKeeper has lost its quorum anyway.
+fn is_safe(others: &[Found], has_intact_files: bool) -> bool {
+    let count = |kinds: &[Found]| others.iter().filter(|found| kinds.contains(found)).count();
+    let may_serve = 2 * count(&[Found::ZooKeeper, Found::Unknown]) > others.len() + 1;
+    others.contains(&Found::ZooKeeper)
+        && (!may_serve || has_intact_files && count(&[Found::Down, Found::Unknown]) == 0)
+}
+
+async fn find(member: &MemberHandle, own: &Server, server: &Server) -> Found {
+    let node = PeerNode::of(server);
+    tokio::select! {
+        true = elects(server) => Found::ZooKeeper,
+        Some(false) = member.has_ensemble(&node) => Found::WaitingZkd,
+        else => if is_down(server, &own.peer.host).await { Found::Down } else { Found::Unknown },
+    }
+}
+
+/// Whether the name of this pod leads to one of its addresses.
+async fn is_in_dns(own: &Server) -> bool {
+    let mut addresses = tokio::net::lookup_host((own.peer.host.as_str(), 0)).await.into_iter().flatten();
+    addresses.any(|address| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+        socket.and_then(|socket| socket.bind(address)).is_ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Found::*;
+    use super::*;
+
+    #[test]
+    fn a_serving_zookeeper_loses_another_server_only_if_the_swap_can_finish() {
+        for (others, with_files, without) in [
+            (&[ZooKeeper, ZooKeeper][..], true, false),
+            (&[ZooKeeper, WaitingZkd], true, true),
+            (&[ZooKeeper, Down], true, true),
+            (&[ZooKeeper, Unknown], false, false),
+            (&[Unknown, Unknown], false, false),
+            (&[ZooKeeper, ZooKeeper, ZooKeeper, Down], false, false),
+        ] {
+            assert_eq!(
+                [true, false].map(|files| is_safe(others, files)),
+                [with_files, without],
+                "{others:?}"
+            );
+        }
+    }
+}

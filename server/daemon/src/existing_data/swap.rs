@@ -1,0 +1,46 @@
+//! Prepares the start of a server beside the files of ZooKeeper. The rules are in [`zke_consensus::Swap`].
+
+mod examination;
+mod files;
+mod place;
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use zke_consensus::Swap;
+use zke_storage::RealDisk;
+
+use self::files::Files;
+use crate::config::{Config, Ensemble};
+
+pub use examination::expect_permissions;
+
+/// Returns this server's part in the swap, or `None` without `zke.replaceZooKeeper`. Fails for everything that can be
+/// known in advance, before any fence is added.
+pub(crate) async fn open(config: &Config, disk: &RealDisk) -> Result<Option<Arc<Swap>>> {
+    // A followed ZooKeeper is meant to run, and the operator never shares a volume with one.
+    if config.follow.is_some() || matches!(config.ensemble, Ensemble::Managed(_)) {
+        return Ok(None);
+    }
+    let files = Arc::new(Files::of(config));
+    let attempt = || {
+        format!(
+            "cannot start with {} beside ZooKeeper's {}",
+            config.data_dir.display(),
+            files.place.data_dir.display()
+        )
+    };
+    if !config.replaces_zookeeper {
+        return Swap::expect_none(disk, &*files).map(|()| None).with_context(attempt);
+    }
+    let opening = async {
+        examination::expect_stopped(config, &files.place).await?;
+        let swap = Swap::open(disk, files.clone())?;
+        if swap.is_undecided() {
+            let (examined, tree) = examination::examine(config, &files, swap.last_export()).await?;
+            swap.offer(examined, tree)?;
+        }
+        anyhow::Ok(Some(Arc::new(swap)))
+    };
+    opening.await.with_context(attempt)
+}

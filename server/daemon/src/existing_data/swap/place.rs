@@ -1,0 +1,68 @@
+//! Finds the directories of the ZooKeeper that a server replaces.
+
+use std::path::Path;
+
+use zke_zookeeper_files::Place;
+
+use crate::config::Config;
+use crate::existing_data::chart_volume;
+
+/// Returns the directories with the log or the fence. Without any files, it returns those that ZooKeeper would use.
+pub(super) fn find(config: &Config) -> Place {
+    let has_log = |place: &Place| place.has_logs().unwrap_or(true) || place.is_fenced().unwrap_or_default();
+    let has_data = |place: &Place| of(&place.data_dir, &place.data_dir).has_files().unwrap_or(true);
+    let mut all = candidates(config).into_iter();
+    let first = all.next().expect("the configured directories are a candidate");
+    let rank = |place: &Place| (has_log(place), has_data(place));
+    all.fold(first, |best, next| if rank(&next) > rank(&best) { next } else { best })
+}
+
+fn candidates(config: &Config) -> Vec<Place> {
+    let Config { data_dir, log_dir, .. } = config;
+    let mut all = Vec::new();
+    if config.is_in_chart {
+        let log_volume = log_dir.parent().filter(|_| log_dir != data_dir);
+        all.extend(chart_volume::zookeeper_dirs(data_dir).map(|dir| of(&dir, log_volume.unwrap_or(&dir))));
+    }
+    all.push(of(data_dir, log_dir));
+    all.extend(config.dirs_of_other_images.iter().map(|(data, log)| of(data, log)));
+    // The packaged zoo.cfg has a dataLogDir, and that of ZooKeeper may have none.
+    let without_log_dir: Vec<_> = all.iter().map(|place| of(&place.data_dir, &place.data_dir)).collect();
+    all.extend(without_log_dir);
+    all
+}
+
+fn of(data_dir: &Path, log_dir: &Path) -> Place {
+    Place { data_dir: data_dir.to_owned(), log_dir: log_dir.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_log_or_the_fence_shows_which_directories_zookeeper_uses() {
+        const CHART: &str = "zke.helmChart=true\ndataDir=~/v/zkd\n";
+        for (settings, files, expected) in [
+            (CHART, "", ["v/data", "v/data"]),
+            (CHART, "v:log.1", ["v", "v"]),
+            (&format!("{CHART}dataLogDir=~/l/zkd"), "v/data:snapshot.0 l:log.1", ["v/data", "l"]),
+            ("dataDir=~/d\ndataLogDir=~/l", "d:snapshot.0 d:log.1", ["d", "d"]),
+            ("dataDir=~/d\ndataLogDir=~/l", "d:log.7fffffffffffffff", ["d", "d"]),
+            ("dataDir=~/image/data", "image/data:snapshot.0 image/log:log.1", ["image/data", "image/log"]),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let path = |name: &str| root.path().join(name);
+            for file in files.split_whitespace().map(|file| path(&file.replace(':', "/version-2/"))) {
+                fs::create_dir_all(file.parent().unwrap()).unwrap();
+                fs::write(file, "").unwrap();
+            }
+            let text = format!("clientPort=1\n{settings}").replace('~', root.path().to_str().unwrap());
+            let mut config = crate::config::of_text(Path::new("zoo.cfg"), &text).unwrap().config;
+            config.dirs_of_other_images.push((path("image/data"), path("image/log")));
+            assert_eq!(find(&config), of(&path(expected[0]), &path(expected[1])), "{settings} {files}");
+        }
+    }
+}

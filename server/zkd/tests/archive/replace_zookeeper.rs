@@ -1,0 +1,191 @@
+//! Replaces Apache ZooKeeper in place, and hands the data back: `cargo xtask migration`.
+
+use std::fs;
+use std::path::PathBuf;
+
+use zke_kit::server::Server;
+use zke_test_client::raw::{self, Raw};
+use zke_wire::{Acl, Id, Request, perms};
+use zke_zookeeper_files::FENCE;
+
+use crate::archive::program::{self, Ended, text, turn, zkd};
+use crate::archive::zookeeper::{OLD_JARS, comes_back, command, connect};
+use crate::ensemble::Members;
+
+const SETTING: &str = "-Dzookeeper.zke.replaceZooKeeper=true";
+
+/// Starts ZooKeeper on servers whose file both programs can read.
+fn start(count: usize) -> Members {
+    let sasl = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+    let mut members =
+        Members::configure(count, &format!("initLimit=10\nsyncLimit=5\npreAllocSize=64\n{sasl}\n"));
+    members.iter_mut().for_each(launch_zookeeper);
+    members.wait_serving().unwrap();
+    create(&members[0], "/first");
+    members
+}
+
+fn relaunch(server: &mut Server, command: Vec<String>) {
+    if server.is_running().unwrap() {
+        server.kill().unwrap();
+    }
+    server.command = command;
+    server.launch().unwrap();
+}
+
+fn launch_zookeeper(server: &mut Server) {
+    relaunch(server, command(OLD_JARS, ""));
+}
+
+fn launch_zkd(server: &mut Server, options: &[&str]) {
+    let program = program::command(&[]).get_program().to_str().unwrap().to_owned();
+    relaunch(
+        server,
+        [&[&*program], options, &["--config"]].concat().into_iter().map(str::to_owned).collect(),
+    );
+}
+
+#[track_caller]
+fn expect_refusal(server: &mut Server, options: &[&str], words: &str) {
+    let before = server.log().len();
+    launch_zkd(server, options);
+    assert!(!server.wait_end().unwrap().success());
+    assert!(server.log()[before..].contains(words), "{words}");
+}
+
+fn create(server: &Server, path: &str) {
+    Raw::connect(server.address).0.call(raw::create(path, "", 0)).unwrap();
+}
+
+fn hand_back(server: &Server, option: &str) -> Ended {
+    zkd(&["hand-back", "--config", text(&server.config()), option])
+}
+
+fn files(server: &Server) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = fs::read_dir(server.data().join("version-2")).unwrap().map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> = paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect();
+    files.sort();
+    files
+}
+
+#[test]
+#[ignore = "needs Apache ZooKeeper: cargo xtask migration"]
+fn servers_are_swapped_handed_back_and_swapped_again_with_all_writes_and_the_session() {
+    let _turn = turn();
+    for count in [1, 3] {
+        let (mut members, last) = (start(count), count - 1);
+        members[0].kill().unwrap();
+        if count == 1 {
+            members[0].start().unwrap();
+        } else {
+            // The first server wins a tie, and lacks the next writes.
+            launch_zkd(&mut members[0], &[SETTING]);
+            members[0].wait_logged("do not run zkd yet: server.2", 1).unwrap();
+            members[last].wait_serving().unwrap();
+        }
+        let (mut holder, granted) = connect(members[last].address, raw::new_session());
+        holder.call(raw::create("/held", "", 1)).unwrap();
+        let mut written = vec!["/first", "/held"];
+        let mut check = |members: &mut Members, next| {
+            members.wait_serving().unwrap();
+            for server in members.iter() {
+                let mut client = comes_back(server.address, &granted);
+                written
+                    .iter()
+                    .for_each(|path| assert!(client.call(raw::get(path)).is_ok(), "{path} before {next}"));
+            }
+            create(&members[last], next);
+            written.push(next);
+        };
+
+        members[last].kill().unwrap();
+        let before = files(&members[last]);
+        members.iter_mut().for_each(|server| launch_zkd(server, &[SETTING]));
+        check(&mut members, "/swapped");
+        let (fence, rest): (Vec<_>, Vec<_>) =
+            files(&members[last]).into_iter().partition(|it| it.0.ends_with(FENCE));
+        assert!(fence.len() == 1 && rest == before, "the swap only adds the fence");
+
+        launch_zookeeper(&mut members[last]);
+        assert!(!members[last].wait_end().unwrap().success(), "the fence stops ZooKeeper");
+        if count > 1 {
+            hand_back(&members[0], "--yes").failed("MemberRefused", "nothing was changed");
+        }
+        launch_zkd(&mut members[last], &[SETTING]);
+        check(&mut members, "/healed");
+
+        hand_back(&members[0], "--timeout=1").failed("InvalidRequest", "--yes");
+        assert!(hand_back(&members[0], "--dry-run").message().contains("sessions end"));
+        hand_back(&members[0], "--yes").succeeded_without_artifact();
+        hand_back(&members[last], "--yes").succeeded_without_artifact();
+        expect_refusal(&mut members[0], &[], "start ZooKeeper");
+        members.iter_mut().for_each(launch_zookeeper);
+        check(&mut members, "/back");
+        members.iter_mut().for_each(|server| launch_zkd(server, &[SETTING]));
+        check(&mut members, "/again");
+    }
+}
+
+#[test]
+#[ignore = "needs Apache ZooKeeper: cargo xtask migration"]
+fn what_is_known_in_advance_stops_the_first_server_while_the_others_serve() {
+    let _turn = turn();
+    let mut members = start(3);
+    let first = &mut members[0];
+    let mut beside = Server::alone(Vec::new(), &first.data().with_file_name("beside"), "").unwrap();
+    beside.configure(&format!("dataDir={}", first.data().display())).unwrap();
+    expect_refusal(&mut beside, &[SETTING], "ZooKeeper still runs");
+    let mut client = Raw::connect(first.address).0;
+    client.call(raw::create("/large", &"x".repeat(900_000), 0)).unwrap();
+    let acl = vec![Acl { perms: perms::ALL, id: Id::new("sasl", "kafka") }];
+    client.call(Request::SetAcl { path: "/large".to_owned(), acl, version: -1 }).unwrap();
+    first.terminate().unwrap();
+    let before = files(first);
+
+    expect_refusal(first, &[], "zke.replaceZooKeeper=true");
+    expect_refusal(first, &[SETTING], "ACLs name SASL users");
+    expect_refusal(
+        first,
+        &[SETTING, "-Dzookeeper.skipACL=yes", "-Dzookeeper.memoryLimitInKb=1024"],
+        "memory limit",
+    );
+    expect_refusal(&mut beside, &[SETTING], "keep the size");
+    assert!(files(first) == before, "a refusal changes no file");
+
+    let (log, mut bytes) = before.into_iter().rfind(|(path, _)| text(path).contains("/log.")).unwrap();
+    bytes[40] ^= 1;
+    fs::write(log, bytes).unwrap();
+    expect_refusal(first, &[SETTING], "cannot be imported");
+    first.lose_disk(1).unwrap();
+    expect_refusal(first, &[SETTING], "has no files of ZooKeeper");
+    first.lose_disk(1).unwrap();
+    expect_refusal(&mut beside, &[SETTING], "To begin with an empty tree");
+    members[1].wait_serving().unwrap();
+}
+
+#[test]
+#[ignore = "needs Apache ZooKeeper: cargo xtask migration"]
+fn an_import_is_not_served_after_its_zookeeper_has_run_again() {
+    let _turn = turn();
+    let mut members = start(1);
+    let old = &mut members[0];
+    old.kill().unwrap();
+    let data = old.data().join("zkd");
+    zkd(&["import", "--from", text(old.data()), "--data-dir", text(&data)]).succeeded_without_artifact();
+    let mut imported = Server::alone(Vec::new(), &data, "zke.helmChart=true").unwrap();
+    launch_zkd(&mut imported, &[]);
+    imported.wait_serving().unwrap();
+    imported.kill().unwrap();
+    old.start().unwrap();
+    create(old, "/later");
+    old.kill().unwrap();
+    for has_record in [true, false] {
+        if !has_record {
+            // Version 0.4.0 does not write it.
+            fs::remove_file(data.join("swap")).unwrap();
+        }
+        for options in [&[][..], &[SETTING]] {
+            expect_refusal(&mut imported, options, "have writes that the data of zkd lacks");
+        }
+    }
+}
