@@ -5,7 +5,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::common_args::EnsembleName;
 use crate::observe::{backups, console, report, sessions, top};
-use crate::operate::{Change, backup, balance, leader, prune, recover, restore, take_over};
+use crate::operate::{Change, backup, balance, hand_back, leader, prune, recover, restore, take_over};
 use crate::output::Format;
 use crate::reach::ConnectOptions;
 use crate::znodes;
@@ -118,6 +118,11 @@ pub enum Command {
     /// If a step fails, the take-over is aborted, and ZooKeeper is started again. If this command is interrupted, run it
     /// again: until then, it is possible that neither ensemble serves.
     TakeOver(take_over::TakeOver),
+    /// Give the data back to the ZooKeeper that the ensemble has replaced in place
+    ///
+    /// All members stop serving permanently. Afterwards, roll the release back or start ZooKeeper. You can repeat this
+    /// command after an interruption.
+    HandBack(hand_back::HandBack),
     /// Print the completion script for a shell, for example: source <(zke completion bash)
     Completion { shell: clap_complete::Shell },
 }

@@ -27,7 +27,7 @@ use args::{Command, CommandLine};
 use exit::Exit;
 use observe::{console, report, sessions, status, top};
 use operate::pause::{self, DesiredState};
-use operate::{backup, balance, leader, prune, recover, restart, restore, take_over};
+use operate::{backup, balance, hand_back, leader, prune, recover, restart, restore, take_over};
 
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
@@ -78,6 +78,7 @@ async fn run(CommandLine { command, mut place, format }: CommandLine) -> Result<
             take_over::compare::run(&target(&asked.named).await?, &asked, format).await
         }
         Command::TakeOver(asked) => take_over::run(&target(&asked.named).await?, &asked, format).await,
+        Command::HandBack(asked) => hand_back::run(&target(&asked.named).await?, &asked, format).await,
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut CommandLine::command(), "zke", &mut script);

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod balance;
+pub mod hand_back;
 mod ignored;
 pub mod leader;
 pub mod pause;

@@ -17,6 +17,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("destination", &["backups"]),
     ("in_place", &["restore"]),
     ("latest", &["restore"]),
+    ("hand_back", &["hand-back"]),
     ("leader", &["move-leader"]),
     ("log", &["history"]),
     ("new_ensemble", &["restore"]),
@@ -38,7 +39,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("write", &["set", "rm"]),
 ];
 /// In these files, a string that begins with an option is an argument of `zkd`.
-const STARTING_PODS: &[&str] = &["by_pod", "volumes"];
+const STARTING_PODS: &[&str] = &["by_pod", "hand_back", "volumes"];
 /// The rest of a line after one of these belongs to another program.
 const OTHER_PROGRAMS: &[&str] = &[
     "task.command",

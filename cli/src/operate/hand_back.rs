@@ -1,0 +1,74 @@
+//! `hand-back`: runs the command of `zkd` with that name beside one member, which reaches the others.
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use serde_json::json;
+use zke_report::Report;
+
+use super::{data_dir, done, volumes, zkd};
+use crate::common_args::EnsembleName;
+use crate::exit::Exit;
+use crate::output::{self, Format};
+use crate::reach::Target;
+use crate::reach::unmanaged::named;
+use crate::reach::unmanaged::volumes::{SOCKET, Task, Use};
+
+#[derive(Args)]
+pub struct HandBack {
+    #[command(flatten)]
+    pub named: EnsembleName,
+    /// Only check that the hand-back is possible, and print its effects
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub async fn run(target: &Target<'_>, asked: &HandBack, format: Format) -> Result<()> {
+    if target.managed.is_some() {
+        return Err(Exit::Usage.because(
+            "a ZkEnsemble does not share its volumes with ZooKeeper: see docs/tasks/migrate-kubernetes.md for its way back",
+        ));
+    }
+    let effects = beside_a_member(target, "--dry-run", "checking the members").await?.message;
+    if asked.dry_run {
+        return done(format, json!({"finished": false}), &format!("{effects}\nNothing was changed."));
+    }
+    output::note(&effects);
+    if !asked.yes {
+        confirm()?;
+    }
+    let report = beside_a_member(target, "--yes", "handing the data back").await?;
+    done(format, json!({"finished": true}), &report.message)
+}
+
+fn confirm() -> Result<()> {
+    if !io::stdin().is_terminal() {
+        return Err(Exit::Usage.because("nothing was changed: confirm with --yes"));
+    }
+    output::note("To continue, type yes:");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    ensure!(answer.trim() == "yes", "nothing was changed, because the answer was not yes");
+    Ok(())
+}
+
+async fn beside_a_member(target: &Target<'_>, option: &str, doing: &str) -> Result<Report> {
+    let Some(ensemble) = &target.unmanaged else {
+        let socket = target.place.socket(data_dir(target.place)?);
+        return zkd("hand-back", |zkd| zkd.args([option, "--socket"]).arg(socket));
+    };
+    let mut running = ensemble.volumes().await?;
+    running.retain(|volume| {
+        named(&volume.pod["status"]["containerStatuses"], "zkd")["state"]["running"].is_object()
+    });
+    if running.is_empty() {
+        return Err(Exit::Unavailable.because("nothing was changed, because no member runs: see zke status"));
+    }
+    let arguments = ["hand-back", volumes::REPORT, option, "--socket", SOCKET].map(str::to_owned).into();
+    let task = Task { name: "zke-hand-back", arguments, uses: Use::Socket, archives: None };
+    Ok(volumes::on_any(ensemble, running, &task, doing).await?.1)
+}
