@@ -3,6 +3,7 @@
 ensemble:
   # If true, the chart runs a StatefulSet with the immutable fields of Bitnami's chart, and no operator. It then needs no CRD,
   # and only the rights of a namespace. Choose before the first install: see docs/tasks/subchart.md.
+  # An upgrade from Bitnami's chart then continues with its data: see docs/tasks/swap.md.
   dropIn: false
   # Keep false for a release that was installed with false. Its StatefulSet has other immutable fields than with dropIn.
   useOperator: true

@@ -1,12 +1,16 @@
-//! A StatefulSet of three Apache ZooKeeper servers, which a test replaces with an ensemble.
+//! StatefulSets of Apache ZooKeeper servers, which a test replaces with an ensemble.
+
+use std::path::PathBuf;
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use zke_kit::checkout::Checkout;
 use zke_kit::java::Java;
 use zke_kit::progress::Progress;
 use zke_kit::wait::wait_for;
 
 use crate::clients::java_image;
+use crate::cluster::Cluster;
 use crate::document::typed;
 use crate::ensemble::READY_LIMIT;
 use crate::rules::LARGE_MIB;
@@ -76,5 +80,27 @@ impl<'a> OldServers<'a> {
             let hosts = scenario.run(&pods)?.trim().replace(' ', ",");
             Ok(typed(scenario, &format!("zke status --hosts {hosts}"))?.contains("3 of 3").then_some(()))
         })
+    }
+}
+
+/// A chart that runs ZooKeeper 3.9 as Bitnami's does, with the image of the project `e2e/java`.
+pub struct OldChart {
+    pub folder: PathBuf,
+    class_path: String,
+}
+
+impl OldChart {
+    const IMAGE: &str = "zkensemble.dev/zookeeper:1";
+
+    /// Builds and imports the image.
+    pub fn prepare(checkout: &Checkout, cluster: &Cluster) -> Result<Self> {
+        let java = Java::build(&checkout.path("e2e/java"), &Progress::default())?;
+        cluster.import(&java_image(Self::IMAGE, &java)?)?;
+        Ok(Self { folder: checkout.path("e2e/tests/pods/old-zookeeper"), class_path: java.class_path() })
+    }
+
+    /// The chart's value `java`.
+    pub fn java(&self) -> Value {
+        json!({"image": Self::IMAGE, "classPath": self.class_path})
     }
 }

@@ -5,6 +5,7 @@
 mod argo_cd;
 mod flux;
 mod site;
+mod swap;
 
 use std::fs;
 use std::time::Instant;

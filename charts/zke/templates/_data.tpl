@@ -16,7 +16,7 @@ under the old names. Helm stops here before it deletes any server.
 {{- if ne $usual $first }}{{ $claim = lookup "v1" "PersistentVolumeClaim" $namespace $usual }}{{ end }}
 {{- $old := $persistence.existingClaim | default (dig "metadata" "name" "" $claim) }}
 {{- if and $old (not $isOurs) (or (eq $old $first) (not $namesData)) }}
-  {{- fail (print "the claim " $old " contains data that the new ensemble would not have. Set ensemble.name and ensemble.spec.bootstrap to import it: see \"Bring the data\" in the chart's README. To begin empty, delete the old claims and remove persistence.existingClaim") }}
+  {{- fail (print "the claim " $old " contains data that the new ensemble would not have. Set ensemble.dropIn to continue with it in place. Or set ensemble.name and ensemble.spec.bootstrap to import it: see \"Bring the data\" in the chart's README. To begin empty, delete the old claims and remove persistence.existingClaim") }}
 {{- end }}
 {{- $fullname := include "zke.fullname" .root }}
 {{- $servers := lookup "apps/v1" "StatefulSet" $namespace $fullname }}

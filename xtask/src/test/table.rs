@@ -293,6 +293,15 @@ stages! {
         work: |run| run.on_cluster(2),
         ..FULL_CLUSTER
     },
+    /// Long: replace ZooKeeper in its StatefulSet, and hand the data back.
+    Swap: Row {
+        minutes: 16,
+        subject: "server/daemon/src/chart/swap server/daemon/src/admin/hand_back cli/src/operate/hand_back
+            charts/zke/templates/plain/_swap e2e/tests/pods/subchart/swap e2e/tests/pods/old-zookeeper/ docs/tasks/swap",
+        ignored: &["e2e::pods::subchart::swap::"],
+        work: |run| run.on_cluster(2),
+        ..FULL_CLUSTER
+    },
     /// Long: serve ZookeeperClusters, and move a running SolrCloud from ZooKeeper.
     Pravega: Row {
         minutes: 14,
@@ -419,11 +428,13 @@ stages! {
     },
     /// Long: import the data of a real ZooKeeper, and export it again.
     Migration: Row {
-        needs: &[Software(&[JAVA])], minutes: 1, uses: SERVER,
+        needs: &[Software(&[JAVA])], minutes: 2, uses: SERVER,
         subject: "server/zookeeper-files/ server/tree/src/migration server/daemon/src/existing_data
             server/zkd/src/commands/zookeeper/import server/zkd/src/commands/zookeeper/export
-            server/zkd/tests/archive/zookeeper server/zkd/tests/archive/beside_zookeeper xtask/src/migration",
-        ignored: &["zkd::archive::zookeeper::", "zkd::archive::beside_zookeeper::"],
+            server/zkd/tests/archive/zookeeper server/zkd/tests/archive/beside_zookeeper xtask/src/migration
+            server/zkd/src/commands/zookeeper/hand_back server/zkd/tests/archive/replace_zookeeper
+            server/consensus/src/membership/swap server/consensus/src/handle/swap",
+        ignored: &["zkd::archive::zookeeper::", "zkd::archive::beside_zookeeper::", "zkd::archive::replace_zookeeper::"],
         work: |run| migration::run(run.checkout, &migration::Options::default(), run.progress),
         ..SERVERS
     },

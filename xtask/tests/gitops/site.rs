@@ -13,7 +13,7 @@ use zke_kit::progress::Progress;
 
 use crate::empty_cluster::{EmptyCluster, PACK};
 
-const GIT: &str = "127.0.0.1:7000";
+pub const GIT: &str = "127.0.0.1:7000";
 
 pub struct Site<'a> {
     pub empty: &'a EmptyCluster<'a>,

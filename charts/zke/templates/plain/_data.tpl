@@ -34,7 +34,7 @@
   {{- fail (print "the StatefulSet " $name " was installed without ensemble.dropIn, and its selector is immutable: remove ensemble.dropIn, and keep ensemble.useOperator false") }}
 {{- end }}
 {{- with and (not .isDropIn) .values.persistence.existingClaim | default (join ", " $foreign) }}
-  {{- fail (print "the claim " . " contains data that the new ensemble would not have. To use it, set ensemble.dropIn without ensemble.name: see docs/tasks/subchart.md. To begin empty, delete the old claims and remove persistence.existingClaim") }}
+  {{- fail (print "the claim " . " contains data that the new ensemble would not have. To use it, set ensemble.dropIn without ensemble.name: see docs/tasks/swap.md. To begin empty, delete the old claims and remove persistence.existingClaim") }}
 {{- end }}
 {{- range uniq (list $name $fullname) }}
   {{- $servers := lookup "apps/v1" "StatefulSet" $namespace . }}
@@ -43,7 +43,7 @@
     {{- if or (not $places) (contains "emptyDir" $places) }}
       {{- fail (print "the data of StatefulSet " . " would be lost, because it has no persistence. Take it over as docs/tasks/take-over-kubernetes.md describes, or save it with `zke export` and delete the StatefulSet") }}
     {{- else if not (and $.isDropIn (eq . $name)) }}
-      {{- fail (print "the data of StatefulSet " . " would be lost: set ensemble.dropIn without ensemble.name, and see docs/tasks/subchart.md") }}
+      {{- fail (print "the data of StatefulSet " . " would be lost: set ensemble.dropIn without ensemble.name, and see docs/tasks/swap.md") }}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -3,7 +3,7 @@
 {{- include "zke.plain.checkFields" (list .plain.refused "" .plain.acting .own) }}
 {{- if (.values.backup).enabled }}{{ include "zke.needsOperator" "backup.enabled" }}{{ end }}
 {{- range $key, $value := (.own.server).extraConfig }}
-  {{- if regexMatch "^(ssl|secureClientPort|quorum[.]auth|server[.]|data(Log)?Dir|reconfigEnabled|zke[.](mode|helmChart|usersFile))" $key }}
+  {{- if regexMatch "^(ssl|secureClientPort|quorum[.]auth|server[.]|data(Log)?Dir|reconfigEnabled|zke[.](mode|helmChart|replaceZooKeeper|usersFile))" $key }}
     {{- include "zke.needsOperator" (print "ensemble.spec.server.extraConfig." $key) }}
   {{- end }}
 {{- end }}

@@ -13,7 +13,9 @@
 {{- $container := include "zke.plain.container" . | fromYaml }}
 {{- range list "env" "ports" "volumeMounts" }}{{ $_ := set $server . (concat (get $container .) (get $server . | default list)) }}{{ end }}
 
-{{- $ids := dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 }}
+{{- /* Bitnami's user owns the files of ZooKeeper, and some volumes ignore fsGroup. */}}
+{{- $user := include "zke.isDropIn" $root | empty | ternary 10001 1001 }}
+{{- $ids := dict "runAsUser" $user "runAsGroup" $user "fsGroup" $user }}
 {{- $context := include "zke.securityContext" (list $root $ids) | fromJson }}
 {{- /* With SELinux, the pod of a backup can mount the claim of a running member only if it has the same level. */}}
 {{- if $context.runAsUser }}
@@ -79,12 +81,12 @@ ports:
 - {name: peer, containerPort: 2888}
 - {name: http, containerPort: 8080}
 {{- /* Reading a large log takes time. */}}
-startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300}
+startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 600}
 {{- /* A pause of up to syncLimit ticks must not restart a member. */}}
 {{- $tickMs := coalesce $variables.ZKD_TICKTIME $variables.ZOO_TICK_TIME 2000 }}
 {{- $failures := div (mul ($variables.ZKD_SYNCLIMIT | default 5) $tickMs | add 9999) 10000 | add1 | max 3 | min 999999 }}
 livenessProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: {{ $failures }}}
-readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 2}
+readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 4}
 resources: {{ toJson $resources }}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 volumeMounts:
@@ -108,6 +110,7 @@ volumeMounts:
 {{- range until (int $spec.voters) }}{{ $servers = append $servers (printf "server.%d=%s-%d.%s:2888:3888;2181" . $name . $domain) }}{{ end }}
 {{- /* The NetworkPolicy protects the members' port, whatever addresses the pods have. */}}
 {{- $settings := dict "zke.helmChart" "true" "sslQuorum" "false" "quorumListenOnAllIPs" "true" }}
+{{- if include "zke.isDropIn" (first .) }}{{ $_ := set $settings "zke.replaceZooKeeper" "true" }}{{ end }}
 {{- $_ := merge $settings $spec.access.settings }}
 {{- /* The stop itself gets the last ten seconds. */}}
 {{- with (($spec.podTemplate).spec).terminationGracePeriodSeconds }}{{ $_ := set $settings "zke.maxStopDelayMs" (sub . 10 | max 0 | mul 1000 | toString) }}{{ end }}

@@ -19,8 +19,8 @@ spec:
   selector: {matchLabels: {{ include "zke.plain.selector" . }}}
   {{- /* No member is ready without a majority, so they must start together. */}}
   podManagementPolicy: Parallel
-  {{- /* Gives the clients of a restarted member time to connect again, before the next one stops. */}}
-  minReadySeconds: 5
+  {{- /* From 0.5.0 on, a restarted member itself gives its clients time to connect again, before the next one stops. */}}
+  minReadySeconds: {{ include "zke.isDropIn" . | empty | ternary 5 0 }}
   {{- if $spec.updatePolicy }}
   updateStrategy: {type: OnDelete}
   {{- else }}

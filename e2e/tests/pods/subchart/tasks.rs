@@ -1,9 +1,9 @@
-//! Follows the procedures of docs/tasks/subchart.md and chart-operations.md.
+//! Follows the procedures of docs/tasks/chart-operations.md.
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 use zke_e2e::document;
 use zke_e2e::ensemble::Ensemble;
 use zke_e2e::scenario::Scenario;
@@ -12,32 +12,13 @@ use zke_kit::document::{blocks, section};
 use super::tenant::{IMAGE, NAME, Tenant};
 use super::{expect_refusal, run_application};
 
-const TASKS: &str = "Import Bitnami's data";
 const OWN_VALUES: &str = "--set zookeeper.dataLogDir=/log,zookeeper.persistence.dataLogDir.size=1Gi,global.imageRegistry=registry.example.com";
 
-/// Returns the first block of a language in a section of the pages.
+/// Returns the first block of a language in a section of the page.
 fn block(tenant: &Tenant<'_>, heading: &str, language: &str) -> Result<String> {
-    let page = document::read(tenant.scenario, "docs/tasks/subchart.md")?
-        + &document::read(tenant.scenario, "docs/tasks/chart-operations.md")?;
+    let page = document::read(tenant.scenario, "docs/tasks/chart-operations.md")?;
     let text = section(&page, &format!("## {heading}")).with_context(|| format!("no section {heading}"))?;
     blocks(text, language).into_iter().next().context("no such block")
-}
-
-/// Runs the pod of the page, with another command if one is given, and with the claim `other` at `/backup`.
-fn run_pod(tenant: &Tenant<'_>, command: Option<&str>, other: Option<&str>) -> Result<()> {
-    let mut pod: Value = serde_saphyr::from_str(&block(tenant, TASKS, "yaml")?)?;
-    if let Some(command) = command {
-        pod["spec"]["containers"][0]["command"] = command.split(' ').collect();
-    }
-    let mut add = |list: &str, item: Value| {
-        pod.pointer_mut(list).and_then(Value::as_array_mut).map(|list| list.push(item))
-    };
-    if let Some(claim) = other {
-        add("/spec/volumes", json!({"name": "other", "persistentVolumeClaim": {"claimName": claim}}));
-        add("/spec/containers/0/volumeMounts", json!({"name": "other", "mountPath": "/backup"}));
-    }
-    fs::write(tenant.folder.join("pod.yaml"), pod.to_string())?;
-    tenant.run(&block(tenant, TASKS, "sh")?).map(drop)
 }
 
 fn create_claim(scenario: &Scenario, name: &str) -> Result<String> {
@@ -109,39 +90,20 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
-fn zookeepers_volume_is_refused_until_it_is_imported_and_one_volume_is_enough_to_recover() -> Result<()> {
-    let scenario = Scenario::open("subchart-import")?;
+fn a_foreign_claim_needs_drop_in_and_one_volume_is_enough_to_recover() -> Result<()> {
+    let scenario = Scenario::open("subchart-recover")?;
     let (tenant, first) = (Tenant::of(&scenario)?, format!("data-{NAME}-0"));
     create_claim(&scenario, &first)?;
-    // An export has the files of ZooKeeper, here in the folder of Bitnami's chart.
-    tenant.run(&format!(
-        "helm install source shop/charts/zke {} --set ensemble.dropIn=true,persistence.size=1Gi --wait",
-        scenario.chart_values()
-    ))?;
-    tenant.run("zke create /kept imported; helm uninstall source --wait --cascade foreground")?;
-    run_pod(
-        &tenant,
-        Some("zkd export --data-dir /backup/zkd --to /data/data"),
-        Some("data-source-zookeeper-0"),
-    )?;
-
     expect_refusal(
         tenant.helm(
             "--dry-run=server --set zookeeper.ensemble.dropIn=false,zookeeper.ensemble.useOperator=false",
         ),
         &format!("{first} contains data"),
     )?;
-    tenant.apply_rendered("")?;
-    tenant.wait_for_log(0, "zkd import --from /data/data --data-dir /data/zkd --myid 0")?;
-    tenant.wait_for_log(2, "a new ensemble needs all of them")?;
-    tenant.run("kubectl delete --filename rendered.yaml --cascade=foreground")?;
-    run_pod(&tenant, None, None)?;
-    tenant.run(&format!("kubectl delete pvc data-{NAME}-1 data-{NAME}-2"))?;
     tenant.install("")?;
-    expect_data(&tenant, "imported")?;
 
     tenant.run(&format!(
-        "zke set /kept newer; kubectl delete pvc data-{NAME}-0 data-{NAME}-2 --wait=false; kubectl delete pod --all"
+        "zke create /kept newer; kubectl delete pvc data-{NAME}-0 data-{NAME}-2 --wait=false; kubectl delete pod --all"
     ))?;
     tenant.wait_for_log(0, "zke recover")?;
     let said = tenant.run(&block(&tenant, "Recover a lost majority", "sh")?)?;
