@@ -6,8 +6,3 @@
 pub(crate) mod readiness;
 pub(crate) mod stop;
 mod swap;
-
-use std::time::Duration;
-
-/// The time after which an outdated DNS answer is no longer the cause of a silence. Clusters cache answers for 30 seconds.
-const DNS_DELAY_MAX: Duration = Duration::from_secs(45);

@@ -65,6 +65,7 @@ fn there_and_back(namespace: &str, tool: Tool, values: &str) -> Result<()> {
     start_client(&scenario, &old, has_logins)?;
     release.tenant.run("kubectl wait pod/client --for=condition=Ready --timeout=3m")?;
     release.expect_writes("the start")?;
+    release.wait_for_zookeeper()?;
 
     if has_logins {
         expect_refusal(release.deploy(&format!("{NEW_CHART} --set replicaCount=5")), "keep replicaCount")?;
@@ -92,6 +93,7 @@ fn there_and_back(namespace: &str, tool: Tool, values: &str) -> Result<()> {
         Tool::Apply => release.deploy(&old_chart)?,
     };
     release.expect_writes("the way back")?;
+    release.wait_for_zookeeper()?;
     release.deploy(NEW_CHART)?;
     release.expect_writes("the second swap")
 }
@@ -125,6 +127,17 @@ impl Release<'_> {
             Tool::Apply => {
                 format!("helm template --skip-tests {values} shop {chart} | kubectl apply --filename -")
             }
+        })
+    }
+
+    /// A pod of ZooKeeper is ready before it has joined its ensemble.
+    fn wait_for_zookeeper(&self) -> Result<()> {
+        let hosts =
+            "kubectl get pods --selector=app.kubernetes.io/component=zookeeper --output=jsonpath={..podIP}";
+        wait_for("all servers of ZooKeeper", READY_LIMIT, || {
+            let said = self.tenant.run(&format!("zke status --hosts $({hosts} | tr ' ' ,)"))?;
+            ensure!(said.contains("3 of 3") || said.contains("standalone"), "{said}");
+            Ok(Some(()))
         })
     }
 

@@ -14,13 +14,15 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use zke_consensus::{MemberHandle, MemberStatus, NotServing, PeerNode, Serving};
 
-use super::{DNS_DELAY_MAX, swap};
+use super::swap;
 use crate::config::{Config, Ensemble, Role, Server};
 use crate::existing_data::neighbours::is_down;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a finding must last. Pods that start together differ by a few seconds.
 const LASTING: Duration = Duration::from_secs(5);
+/// The time after which an outdated DNS answer is no longer the cause of a silence. Clusters cache answers for 30 seconds.
+const DNS_DELAY_MAX: Duration = Duration::from_secs(45);
 /// The time that the clients of a restarted member get to connect again, before the next one stops. `minReadySeconds`
 /// would also add it to the pause of a swap.
 const UPTIME_MIN: Duration = Duration::from_secs(5);

@@ -3,16 +3,17 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use tokio::net::TcpSocket;
 use tokio::time::sleep;
 use zke_consensus::{MemberHandle, PeerNode};
 
-use super::DNS_DELAY_MAX;
 use crate::config::Server;
 use crate::existing_data::neighbours::{elects, is_down};
 
 /// Clients may be waiting.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The time until every cache has the address of a new pod: 30 s after its record has changed. A lookup would not show
+/// that, because each node can have its own cache.
+const DNS_CACHE: Duration = Duration::from_secs(33);
 
 /// What runs in the place of another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,12 +33,10 @@ pub(super) async fn may_continue(member: &MemberHandle, own: &Server, listed: &[
             searches.push(find(member, own, server));
         }
         let found = join_all(searches).await;
-        // The later pods find each other through the first one. Waiting for its name costs no pause.
-        if is_safe(&found, swap.has_intact_files())
-            && (found.contains(&Found::WaitingZkd)
-                || begun.elapsed() >= DNS_DELAY_MAX
-                || is_in_dns(own).await)
-        {
+        // The later pods find each other through the first one, so it waits for DNS while ZooKeeper serves.
+        let can_be_found =
+            found.contains(&Found::WaitingZkd) || own.peer.host.is_loopback() || begun.elapsed() >= DNS_CACHE;
+        if is_safe(&found, swap.has_intact_files() && can_be_found) {
             return true;
         }
         sleep(CHECK_INTERVAL).await;
@@ -46,11 +45,11 @@ pub(super) async fn may_continue(member: &MemberHandle, own: &Server, listed: &[
 }
 
 /// Whether the swap can finish, or ZooKeeper has lost its quorum anyway.
-fn is_safe(others: &[Found], has_intact_files: bool) -> bool {
+fn is_safe(others: &[Found], is_prepared: bool) -> bool {
     let count = |kinds: &[Found]| others.iter().filter(|found| kinds.contains(found)).count();
     let may_serve = 2 * count(&[Found::ZooKeeper, Found::Unknown]) > others.len() + 1;
     others.contains(&Found::ZooKeeper)
-        && (!may_serve || has_intact_files && count(&[Found::Down, Found::Unknown]) == 0)
+        && (!may_serve || is_prepared && count(&[Found::Down, Found::Unknown]) == 0)
 }
 
 async fn find(member: &MemberHandle, own: &Server, server: &Server) -> Found {
@@ -60,15 +59,6 @@ async fn find(member: &MemberHandle, own: &Server, server: &Server) -> Found {
         Some(false) = member.has_ensemble(&node) => Found::WaitingZkd,
         else => if is_down(server, &own.peer.host).await { Found::Down } else { Found::Unknown },
     }
-}
-
-/// Whether the name of this pod leads to one of its addresses.
-async fn is_in_dns(own: &Server) -> bool {
-    let mut addresses = tokio::net::lookup_host((own.peer.host.as_str(), 0)).await.into_iter().flatten();
-    addresses.any(|address| {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
-        socket.and_then(|socket| socket.bind(address)).is_ok()
-    })
 }
 
 #[cfg(test)]
