@@ -59,6 +59,10 @@ pub trait Observer: Send + Sync + 'static {
     fn replaced(&self, state: &State);
     /// Appends the sessions whose clients have sent something since the last call.
     fn drain_touched(&self, out: &mut Vec<SessionId>);
+    /// Whether a client must log in to keep its session alive. Called without the lock.
+    fn requires_login(&self) -> bool {
+        false
+    }
     /// Whether this number of short operations could cause tens of milliseconds of work here. Called on the thread of Raft.
     fn may_be_slow(&self, _operations: usize) -> bool {
         false

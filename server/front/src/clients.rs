@@ -76,6 +76,7 @@ impl<R: AsyncRuntime> Clients<R> {
         hub.reached(&member.state().read());
         let began = R::Instant::now();
         hub.clock.get_or_init(|| Box::new(move || began.elapsed()));
+        hub.required_schemes.get_or_init(|| options.required_schemes.clone());
         let throttle = options.connection_throttle.map(|throttle| Mutex::new(Bucket::new(throttle)));
         Arc::new(Self {
             member,

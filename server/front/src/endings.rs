@@ -22,7 +22,7 @@ use zke_wire::SessionId;
 use crate::telemetry::keep;
 use crate::telemetry::stats::Stats;
 pub use crate::verdict::Reason;
-use crate::verdict::{Cause, Facts};
+use crate::verdict::{Cause, CloseReason, Facts};
 use health::Health;
 pub(crate) use health::Sample;
 
@@ -203,7 +203,13 @@ fn explain(
         Evidence::Connection(peer, facts) => {
             let (reason, text) = health.judge(facts);
             let was_away = kind == Kind::Expired && facts.cause != Some(Cause::Expiry);
-            (Some(*peer), reason, if was_away { format!("{text}; {TOO_LATE}") } else { text })
+            let too_late = match facts.cause {
+                Some(Cause::Member(CloseReason::Credentials | CloseReason::Revoked)) => {
+                    "the client did not log in again in time"
+                }
+                _ => TOO_LATE,
+            };
+            (Some(*peer), reason, if was_away { format!("{text}; {too_late}") } else { text })
         }
         Evidence::MemberLost(member) => {
             let text = format!("its member {} stopped, restarted or was cut off; {TOO_LATE}", name(*member));

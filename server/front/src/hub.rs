@@ -62,6 +62,8 @@ pub struct Hub {
     pub endings: Endings,
     /// Returns the uptime by the clock of the runtime. It is set before a client is admitted.
     pub(crate) clock: OnceLock<Box<dyn Fn() -> Duration + Send + Sync>>,
+    /// The schemes of which a client must use one, if any. It is set before a client is admitted.
+    pub(crate) required_schemes: OnceLock<Vec<String>>,
     /// The audit log, if it is enabled and has been started.
     pub audit: OnceLock<Audit>,
     /// Set only in a member of `zkd dev`.
@@ -107,6 +109,7 @@ impl Hub {
             quotas: QuotaLog::default(),
             endings: Endings::default(),
             clock: OnceLock::new(),
+            required_schemes: OnceLock::new(),
             audit: OnceLock::new(),
             faults: OnceLock::new(),
             term: AtomicU64::new(0),
@@ -269,12 +272,23 @@ impl Hub {
         self.last_zxid.set(state.last_zxid());
     }
 
-    /// Records that the client of `connection` has sent something. The connection must have its session.
+    /// Records that the client of `connection` has sent something, unless it still has to log in. The connection must
+    /// have its session.
     pub fn touch(&self, connection: &Arc<Connection>) {
-        if connection.touch() {
-            let session = connection.session();
-            self.touched.lock().push((Arc::clone(connection), session));
+        if !connection.touch() {
+            return;
         }
+        if self.awaits_login(connection) {
+            return connection.clear_touch();
+        }
+        let session = connection.session();
+        self.touched.lock().push((Arc::clone(connection), session));
+    }
+
+    pub(crate) fn awaits_login(&self, connection: &Connection) -> bool {
+        self.required_schemes
+            .get()
+            .is_some_and(|schemes| !schemes.is_empty() && !connection.has_any_scheme(schemes))
     }
 
     /// Records that a client has sent the password of `session`, which is not attached to its connection yet.
@@ -448,6 +462,10 @@ impl Observer for Hub {
 
     fn expiring(&self, session: SessionId, reporter: Option<Origin>, reporting: &[Origin]) {
         self.endings.expiring(session, reporter, reporting);
+    }
+
+    fn requires_login(&self) -> bool {
+        self.required_schemes.get().is_some_and(|schemes| !schemes.is_empty())
     }
 
     fn may_be_slow(&self, operations: usize) -> bool {

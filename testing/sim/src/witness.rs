@@ -87,6 +87,10 @@ impl Observer for Witness {
         self.hub.expiring(session, reporter, reporting);
     }
 
+    fn requires_login(&self) -> bool {
+        self.hub.requires_login()
+    }
+
     fn drain_touched(&self, out: &mut Vec<SessionId>) {
         out.append(&mut self.touched.lock());
         self.hub.drain_touched(out);

@@ -67,13 +67,18 @@ impl<R: AsyncRuntime> Leadership<R> {
             self.core.replica.peek::<R, _>(|state| state.sessions().map(timed).collect::<Vec<_>>()).await;
         #[cfg(feature = "fault")]
         let step_ms_max = if zke_tree::fault::is_on("hasty-expiry") { u64::MAX } else { step_ms_max };
-        let expired = self.in_term(term, |state| state.sessions.advance(elapsed_ms, step_ms_max, sessions));
+        let requires_login = self.core.replica.observer().requires_login();
+        let expired = self.in_term(term, |state| {
+            state.sessions.requires_login = requires_login;
+            state.sessions.advance(elapsed_ms, step_ms_max, sessions)
+        });
         let Some(expired) = expired else { return };
         if expired.len() > EXPIRED_NAMED_MAX {
             tracing::info!(sessions = expired.len(), "expiring many sessions; only the first are logged");
         }
+        let mut previous = None;
         for (number, (session, attach_epoch)) in expired.into_iter().enumerate() {
-            if number < EXPIRED_NAMED_MAX {
+            if number < EXPIRED_NAMED_MAX && previous.replace(session) != Some(session) {
                 tracing::info!(%session, "expiring a session after its timeout");
             }
             let reports =

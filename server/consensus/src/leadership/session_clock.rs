@@ -10,6 +10,9 @@
 //! something from all of its sessions after its last report, so those that it has reported to this leader get their
 //! full timeout from then on.
 //!
+//! Where logins are required, members report only connections that have logged in. An attach comes before the login, so
+//! only the first attach after a report renews a session.
+//!
 //! This module is pure. It only proposes to expire a session: the replicated log decides, and a session that was
 //! attached again meanwhile stays.
 
@@ -31,6 +34,8 @@ const SMALL_ENDINGS_MAX: usize = ENDINGS_MAX / 2;
 /// tick, for which the proposal backlog has extra room. A session that does not fit into the backlog gets a full
 /// timeout again.
 const SESSION_ENDINGS: usize = 5;
+/// Maximum number of later attach epochs that one expiry includes: more than one address has connections by default.
+const LATER_EPOCHS_MAX: u8 = 63;
 
 /// The data of a replicated session that the clock needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,10 +54,25 @@ struct Deadline {
     reporter: Option<Origin>,
     timeout_ms: i32,
     attach_epoch: u32,
+    login: Login,
+}
+
+/// Whether the client has logged in since its session was attached again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Login {
+    /// It has, or it needs no login.
+    Done,
+    Awaited,
+    /// The expiry was proposed, but an attach can precede it in the log. So the next expiry includes this many later
+    /// attach epochs.
+    Missed {
+        later_epochs: u8,
+    },
 }
 
 #[derive(Debug)]
 pub struct SessionClock {
+    pub requires_login: bool,
     now_ms: u64,
     lease_ms: u64,
     /// Sorted like the replicated sessions, so that a tick compares both in one pass. A tick runs on the thread of Raft,
@@ -68,6 +88,7 @@ pub struct SessionClock {
 impl SessionClock {
     pub fn new(lease_ms: u64) -> SessionClock {
         SessionClock {
+            requires_login: false,
             now_ms: 0,
             lease_ms,
             deadlines: Vec::new(),
@@ -105,15 +126,16 @@ impl SessionClock {
             let SessionTiming { id, timeout_ms, attach_epoch, .. } = session;
             while known.next_if(|(other, _)| *other < id).is_some() {}
             let deadline = match known.next_if(|(other, _)| *other == id) {
-                Some((_, deadline)) if deadline.attach_epoch == attach_epoch => {
-                    let end_ms = self.end_ms(&deadline);
-                    if end_ms <= self.now_ms {
-                        due.push((end_ms, session));
-                    }
-                    deadline
+                Some((_, deadline)) if deadline.attach_epoch == attach_epoch => deadline,
+                Some((_, deadline)) if self.requires_login && !touched.contains_key(&id) => {
+                    self.attached_without_login(deadline, session)
                 }
                 _ => Deadline { reporter: touched.get(&id).copied(), ..self.full(timeout_ms, attach_epoch) },
             };
+            let end_ms = self.end_ms(&deadline);
+            if end_ms <= self.now_ms {
+                due.push((end_ms, session));
+            }
             self.deadlines.push((id, deadline));
         }
         let longest_ms = sessions.iter().map(|session| session.timeout_ms).max().unwrap_or(0);
@@ -130,8 +152,8 @@ impl SessionClock {
         due.truncate(overdue + smallest);
         let mut expired = Vec::new();
         for (_, SessionTiming { id, attach_epoch, .. }) in due {
-            expired.push((id, attach_epoch));
-            self.restart(id, self.reporter(id));
+            let later_epochs = self.restart_expired(id);
+            expired.extend((0..=later_epochs).map(|later| (id, attach_epoch.wrapping_add(later.into()))));
         }
         expired.sort_unstable();
         expired
@@ -164,6 +186,29 @@ impl SessionClock {
         self.deadlines[place].1 = Deadline { reporter, ..self.full(timeout_ms, attach_epoch) };
     }
 
+    /// Restarts a session whose expiry is proposed. Returns how many later attach epochs the expiry must include.
+    fn restart_expired(&mut self, id: SessionId) -> u8 {
+        let Some(place) = self.place(id) else { return 0 };
+        let Deadline { login, reporter, .. } = self.deadlines[place].1;
+        self.restart(id, reporter);
+        let now = match login {
+            Login::Done => return 0,
+            Login::Awaited => 0,
+            Login::Missed { later_epochs } => later_epochs,
+        };
+        self.deadlines[place].1.login = Login::Missed { later_epochs: (2 * now + 1).min(LATER_EPOCHS_MAX) };
+        now
+    }
+
+    fn attached_without_login(&self, before: Deadline, session: SessionTiming) -> Deadline {
+        let full = self.full(session.timeout_ms, session.attach_epoch);
+        match before.login {
+            Login::Done => Deadline { login: Login::Awaited, ..full },
+            login @ Login::Awaited => Deadline { at_ms: before.at_ms, login, ..full },
+            login @ Login::Missed { .. } => Deadline { at_ms: self.now_ms, login, ..full },
+        }
+    }
+
     /// Returns when a session expires unless its client sends something.
     fn end_ms(&self, deadline: &Deadline) -> u64 {
         let renew_ms = renew_interval_ms(self.lease_ms);
@@ -183,6 +228,7 @@ impl SessionClock {
             reporter: None,
             timeout_ms,
             attach_epoch,
+            login: Login::Done,
         }
     }
 
@@ -332,6 +378,25 @@ mod tests {
         let sessions = [session(1, 4_000, 0)];
         clock.advance(0, 500, sessions);
         assert_eq!(clock.advance(60_000, 500, sessions), []);
+    }
+
+    /// Attaches a session with a timeout of four ticks at each tick from the third on. Returns the ticks with an expiry,
+    /// and the number of its attach epochs.
+    fn expiries_of_reconnects(requires_login: bool, logins: &[u32]) -> Vec<(u32, usize)> {
+        let mut clock = SessionClock { requires_login, ..SessionClock::new(0) };
+        let tick = |tick: u32| {
+            let touched = Vec::from_iter(logins.contains(&tick).then_some(SessionId(1)));
+            clock.touch(Origin::default(), &touched);
+            (tick, clock.advance(100, 100, [session(1, 400, tick.saturating_sub(2))]).len())
+        };
+        (0..10).map(tick).filter(|(_, epochs)| *epochs > 0).collect()
+    }
+
+    #[test]
+    fn only_the_first_reconnect_renews_a_session_until_its_client_logs_in() {
+        assert_eq!(expiries_of_reconnects(true, &[]), [(7, 1), (8, 2), (9, 4)]);
+        assert_eq!(expiries_of_reconnects(true, &[7]), []);
+        assert_eq!(expiries_of_reconnects(false, &[]), []);
     }
 
     #[test]

@@ -163,6 +163,10 @@ impl Connection {
         step.map(|_| ())
     }
 
+    pub(crate) fn has_any_scheme(&self, schemes: &[String]) -> bool {
+        self.inner.lock().identities.has_any(schemes)
+    }
+
     /// Whether the client has authenticated by one of these schemes. If not, the request `xid` is refused and the
     /// connection ends.
     pub fn check_authenticated(&self, xid: i32, schemes: &[String]) -> bool {

@@ -8,6 +8,7 @@
 //! Refusing means closing without an answer, which makes clients try the next server. An answer of zeros means that the
 //! session has ended, and only the log may decide that.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,11 +103,37 @@ async fn begin<R: AsyncRuntime>(
     if connection.is_read_only() {
         return begin_read_only(clients, connection, &request);
     }
-    // The attach waits as long as writes are stalled, which can be longer than the session timeout.
-    if let Some((session, _)) = known_session(clients, &request) {
+    tokio::select! {
+        biased;
+        never = renew_during_attach(clients, connection, &request) => match never {},
+        is_attached = propose_attach(clients, connection, &request) => is_attached,
+    }
+}
+
+/// Renews the requested session, because its attach waits as long as writes are stalled, which can be longer than the
+/// session timeout. For a client that still has to log in, it does so only if such a stall delays the login.
+async fn renew_during_attach<R: AsyncRuntime>(
+    clients: &Clients<R>,
+    connection: &Connection,
+    request: &ConnectRequest,
+) -> Infallible {
+    if let Some((session, _)) = known_session(clients, request) {
+        if clients.hub.awaits_login(connection) {
+            // This time and the next report fit into the serving lease, which the leader adds to each timeout.
+            let stall_ms = clients.options.session_timeout.min_ms.unsigned_abs() / 8;
+            R::sleep(Duration::from_millis(stall_ms.into())).await;
+        }
         clients.hub.touch_reconnecting(session);
     }
-    let command = command(clients, &request);
+    std::future::pending().await
+}
+
+async fn propose_attach<R: AsyncRuntime>(
+    clients: &Clients<R>,
+    connection: &Arc<Connection>,
+    request: &ConnectRequest,
+) -> bool {
+    let command = command(clients, request);
     let member = &clients.member;
     let _proposed = loop {
         match connection.attach(request.clone(), command.clone(), &clients.hub.pending, member) {

@@ -1,8 +1,10 @@
 //! The effect of changed lists of users on open connections.
 
 use std::fs;
+use std::time::Duration;
 
 use tempfile::TempDir;
+use zke_kit::wait::wait_for;
 use zke_test_client::raw::{self, Raw};
 
 use crate::client::sasl::log_in;
@@ -101,4 +103,26 @@ fn a_missing_empty_or_invalid_file_disconnects_nobody() {
         lists.write("digest", "successor:smGaoVKd/cQkjm7b88GyorAUz20=");
         expect(&mut open, &mut closed);
     }
+}
+
+#[test]
+fn reconnects_without_a_login_do_not_keep_a_session_alive() {
+    let server = Server::start_with(&[
+        ("zookeeper.enforce.auth.enabled", "true"),
+        ("zookeeper.enforce.auth.schemes", "digest"),
+        ("zookeeper.maxSessionTimeout", "6000"),
+    ]);
+    let (mut holder, granted) = Raw::connect(server.address);
+    holder.call(raw::auth("digest", "ann:p")).unwrap();
+    let reconnect = || {
+        let mut client = Raw::dial(server.address);
+        let mut requests = bytes::BytesMut::new();
+        raw::same_session(&granted).encode(&mut requests);
+        // This request is accepted, but it is no login.
+        raw::auth("ip", "").encode(zke_wire::xid::AUTH, &mut requests);
+        client.write(&requests);
+        client.try_frame().and_then(|_| client.try_frame());
+        Ok(server.clients.member.state().read().session(granted.session_id).is_none().then_some(()))
+    };
+    wait_for("the session has expired", Duration::from_secs(120), reconnect).unwrap();
 }

@@ -50,6 +50,27 @@ fn no_seed_bypasses_a_digest_acl() {
     }
 }
 
+#[test]
+fn a_session_survives_late_logins_but_not_reconnects_without_one() {
+    const NEARLY_TIMEOUT: Duration = Duration::from_millis(3_800);
+    world::run(0, |world| async move {
+        world.configure_front(|options| options.required_schemes = vec!["digest".to_owned()]);
+        let leader = world.start_with_session(MEMBERS).await;
+        let again = same_session(&connect(&world, leader, new_session(4_000)).await.granted, Zxid(0));
+        for member in 0..MEMBERS {
+            world.sleep(NEARLY_TIMEOUT).await;
+            let mut connection = connect(&world, member, again.clone()).await;
+            world.sleep(NEARLY_TIMEOUT).await;
+            assert_eq!(errors(&connection.call(&[auth("digest", CREDENTIAL), get("/")]).await), [None, None]);
+        }
+        for member in (0..MEMBERS).cycle().take(40) {
+            Connection::open(&world, 0, member, again.clone()).await;
+            world.sleep(Duration::from_millis(200)).await;
+        }
+        assert!(!world.has_session(leader, again.session_id), "reconnects have kept the session alive");
+    });
+}
+
 /// Disconnects one member from the others. For every third seed, it is the leader.
 async fn read_without_a_quorum(world: World) {
     world.configure_front(|options| options.read_only_mode = true);

@@ -90,8 +90,14 @@ fn a_client_that_disconnects_while_it_waits_for_admission_gets_no_session() {
 /// before the first possible expiry are withdrawn.
 #[test]
 fn a_session_does_not_expire_while_its_client_reconnects_and_writes_are_stalled() {
+    reconnect_during_a_stall(Vec::new());
+    reconnect_during_a_stall(vec!["digest".to_owned()]);
+}
+
+fn reconnect_during_a_stall(required_schemes: Vec<String>) {
     const SHORT_TIMEOUT_MS: i32 = 4_000;
     world::run(0, |world| async move {
+        world.configure_front(|options| options.required_schemes = required_schemes);
         let member = world.start_with_session(1).await;
         // The snapshot of this tree is larger than the reserved space, so the log cannot be purged.
         for node in 0..10 {
