@@ -12,6 +12,7 @@ mod tests;
 use anyhow::Result;
 use jiff::Timestamp;
 use zke_admin::insight::{Peer, Progress, Summary};
+use zke_admin::leader_change::LeaderChange;
 use zke_api::{MemberRole, MemberState, RecoveryPoint, RecoveryState, ZkEnsembleStatus, condition};
 
 use crate::exit::{Exit, sentence};
@@ -61,7 +62,8 @@ fn compose(
     now: Timestamp,
 ) -> Overview {
     let summaries = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let best = summaries.filter(|one| one.nodes > 0).max_by_key(|one| (leads(one), one.zxid));
+    let best = summaries.clone().filter(|one| one.nodes > 0).max_by_key(|one| (leads(one), one.zxid));
+    let own = summaries.filter(|one| best.is_some_and(|best| !in_different_ensembles(one, best)));
     let status = reported.map(|reported| reported.status);
     let row = |(asked, answer): &(String, Result<Summary>)| match answer {
         Ok(summary) => answering(asked, summary, best),
@@ -103,6 +105,7 @@ fn compose(
         ensemble,
         health,
         leader: members.iter().find(|row| row.role.as_deref() == Some("leader")).map(|row| row.name.clone()),
+        leader_changes: LeaderChange::merge(own.flat_map(|one| one.leader_changes.clone())),
         members,
         nodes: best.map(|best| best.nodes),
         data_bytes: best.and_then(|best| best.data_bytes),

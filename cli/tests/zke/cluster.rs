@@ -120,6 +120,10 @@ fn operate(shell: &Shell, ensemble: &Ensemble<'_>) -> Result<()> {
     let follower = ensemble.follower()?;
     shell.expect(&format!("zke move-leader --to {follower} --timeout 4m"), &["moved the leader"])?;
     ensure!(shell.json("zke status")?["leader"] == follower);
+    shell.eventually(
+        "kubectl get events --field-selector reason=LeaderChanged",
+        &[&format!("{follower} became the leader"), "asked for it"],
+    )?;
     ensure!(ensemble.object()?["metadata"]["annotations"].is_null(), "the requests must be withdrawn");
 
     let before = uids(&ensemble.pods()?);

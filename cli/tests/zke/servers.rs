@@ -48,6 +48,9 @@ fn each_command_works_with_the_servers_of_a_zoo_cfg() -> Result<()> {
     // The move is retried, because a busy machine may cause another election.
     let moved = format!("zke move-leader --to server.{next} {} && zke status", dirs.join(" "));
     remote.eventually(&moved, &[&format!("server.{next}  leader")])?;
+    let reason = "handed over because an administrator or the operator asked for it";
+    remote.expect("zke status -o json || true", &["leaderChanges", reason])?;
+    servers[next - 1].wait_logged(reason, 1)?;
     let _watch = remote.start("later", "watch /app")?;
     remote.eventually("cat later", &["watching"])?;
     remote.expect(&format!("zke restart {}", dirs.join(" ")), &["restarted server."])?;

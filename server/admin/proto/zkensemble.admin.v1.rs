@@ -99,6 +99,9 @@ pub struct StatusResponse {
     /// Absent if no archiver has reported to this process.
     #[prost(message, optional, tag = "41")]
     pub log_archive: ::core::option::Option<LogArchive>,
+    /// A list of LeaderChange of src/leader_change.rs as JSON. Empty in a release that does not report them.
+    #[prost(string, tag = "50")]
+    pub leader_changes: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

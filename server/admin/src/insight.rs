@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::follow::FollowStatus;
+use crate::leader_change::LeaderChange;
 
 /// The prefix of the HTTP path of a question. The question's word follows it.
 pub const HTTP_PREFIX: &str = "/zke/";
@@ -73,6 +74,7 @@ pub struct Summary {
     pub closed_on_request: u64,
     /// The membership, including this member.
     pub peers: Vec<Peer>,
+    pub leader_changes: Vec<LeaderChange>,
     /// Only for an ensemble that began as a follower of ZooKeeper.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follow: Option<FollowStatus>,

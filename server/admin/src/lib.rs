@@ -7,6 +7,7 @@
 pub mod briefing;
 pub mod follow;
 pub mod insight;
+pub mod leader_change;
 pub mod roles;
 pub mod users;
 

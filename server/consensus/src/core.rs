@@ -13,6 +13,7 @@ use openraft::{AsyncRuntime, LinearizerOption, Raft, RaftState};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
+use crate::leader_changes::LeaderChanges;
 use crate::member::Member;
 use crate::options::Options;
 use crate::proposals::Proposals;
@@ -44,6 +45,7 @@ pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) followers: SharedFollowers<R>,
     /// The round trip to the last leader other than this member. Elections assume that all voters are that far away.
     pub(crate) leader_round_trip: Mutex<RoundTrip>,
+    pub(crate) leader_changes: Mutex<LeaderChanges>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) flushes: Arc<Flushes>,
     pub(crate) checks: Checks<R>,
@@ -72,6 +74,7 @@ impl<R: AsyncRuntime> Core<R> {
             proposals,
             followers,
             leader_round_trip: Mutex::default(),
+            leader_changes: Mutex::default(),
             clock: flushes.clock.clone(),
             flushes,
             checks: Checks::from_now(),

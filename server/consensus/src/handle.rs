@@ -15,6 +15,7 @@ mod chart;
 mod first_start;
 mod follow;
 mod histories;
+mod leader_watch;
 pub(crate) mod log_reading;
 pub(crate) mod restoration;
 pub(crate) mod service;
@@ -161,6 +162,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             let Parts { core, leadership, serving, addresses, stalls, .. } = &*looking;
             let checks = async {
                 futures::join!(
+                    leader_watch::run(core),
                     leader::run(core, leadership, &reconciler),
                     link.run_leases(),
                     serving.run(),

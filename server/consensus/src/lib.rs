@@ -23,6 +23,7 @@ mod handle;
 mod history;
 #[cfg(any(test, fuzzing))]
 pub mod hostile;
+mod leader_changes;
 mod leadership;
 mod lease;
 mod link;

@@ -223,6 +223,8 @@ impl Service {
             short_of: short_of.into(),
             follow: follow.and_then(|follow| serde_json::to_string(&follow).ok()).unwrap_or_default(),
             log_archive,
+            leader_changes: serde_json::to_string(&daemon.clients.member.leader_changes())
+                .unwrap_or_default(),
             history_conflict: status.history_conflict,
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),

@@ -2,9 +2,13 @@
 
 use serde::Serialize;
 use zke_admin::follow::FollowStatus;
+use zke_admin::leader_change::LeaderChange;
 use zke_api::{RecoveryPoint, RecoveryState};
 
-use crate::output::{BAD, DOUBTFUL, GOOD, PLAIN, age, bytes, cell, counted, paint, paragraphs, table};
+use crate::output::{BAD, DOUBTFUL, GOOD, PLAIN, age, bytes, cell, counted, paint, paragraphs, table, time};
+
+/// The number of changes of the leader in the text: enough to see that they repeat.
+const CHANGES_SHOWN: usize = 3;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -12,6 +16,8 @@ pub struct Overview {
     pub ensemble: Option<String>,
     pub health: Health,
     pub leader: Option<String>,
+    /// The newest first.
+    pub leader_changes: Vec<LeaderChange>,
     pub members: Vec<Row>,
     pub nodes: Option<u64>,
     pub data_bytes: Option<u64>,
@@ -175,6 +181,10 @@ impl Overview {
             (PLAIN, "Backup", self.last_backup.clone()),
             (rebuild, "Rebuild", self.rebuild.clone()),
         ];
+        for (place, change) in self.leader_changes.iter().take(CHANGES_SHOWN).enumerate() {
+            let text = format!("{} {change}", time(change.time_ms.cast_signed()));
+            lines.push((PLAIN, if place == 0 { "Elections" } else { "" }, Some(text)));
+        }
         if let Some(follow) = &self.follow {
             let lag = follow.lag_ms.map(|ms| format!(", lag {ms} ms")).unwrap_or_default();
             let style = if follow.first_difference.is_some() { BAD } else { PLAIN };

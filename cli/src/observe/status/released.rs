@@ -16,6 +16,7 @@ fn released_optional_fields_of_the_status_keep_their_types() -> anyhow::Result<(
         ensemble: set(),
         health: Health::Degraded,
         leader: set(),
+        leader_changes: Vec::new(),
         members: vec![Row { problem: set(), ..Row::default() }],
         nodes: set(),
         data_bytes: set(),

@@ -20,6 +20,7 @@ use crate::core::Core;
 use crate::disk_health::EnsembleDisks;
 use crate::history::History;
 use crate::history::outline::Outline;
+use crate::leader_changes::Motive;
 use crate::leadership::Leadership;
 use crate::link::serving::ServingState;
 use crate::member::SenderInfo;
@@ -225,13 +226,21 @@ impl<R: AsyncRuntime> Acceptor<R> {
             _ => {
                 let request = codec::decode_transfer(request).map_err(io::Error::other)?;
                 expect_own(request.from_leader(), from)?;
-                let response =
-                    self.core.raft.handle_transfer_leader(request).await.map_err(io::Error::other)?;
-                codec::encode_transfer_response(&response)
+                let motive = self.receive_motive(request.from_leader().leader_id.term, &mut stream);
+                let ((), response) = futures::join!(motive, self.core.raft.handle_transfer_leader(request));
+                codec::encode_transfer_response(&response.map_err(io::Error::other)?)
             }
         };
         stream.send_last::<R>(answer).await;
         Ok(())
+    }
+
+    /// Records that the leader of `term` hands over, and the motive if one follows its request.
+    async fn receive_motive(&self, term: u64, stream: &mut FrameStream) {
+        self.core.leader_changes.lock().on_hand_over(term, Motive::Unstated);
+        if let Ok(Some(frame)) = R::timeout(END_DEADLINE, stream.incoming.recv()).await {
+            self.core.leader_changes.lock().on_hand_over(term, Motive::decode(&frame));
+        }
     }
 
     async fn serve_snapshot(&self, from: MemberId, mut stream: FrameStream) -> io::Result<()> {

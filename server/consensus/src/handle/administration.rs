@@ -15,6 +15,7 @@ use zke_tree::{
 
 use crate::admin_error::{AdminError, failed, precondition};
 use crate::handle::MemberHandle;
+use crate::leader_changes::Motive;
 use crate::member::AdoptError;
 use crate::membership::{CHANGE_DEADLINE, unexpected};
 use crate::raft::sync_tracker::SILENCE;
@@ -160,7 +161,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         if term != expect_term {
             return Err(precondition(format!("the term is {term}, not the expected one")));
         }
-        self.parts.leadership.hand_over(to).await
+        self.parts.leadership.hand_over(to, Motive::Requested).await
     }
 
     /// Moves the leadership away before this process stops. Does nothing if this member does not lead, or is
@@ -169,7 +170,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         if !self.parts.core.raft.is_leader() || self.parts.core.raft.voter_ids().count() < 2 {
             return Ok(());
         }
-        self.parts.leadership.hand_over(None).await
+        self.parts.leadership.hand_over(None, Motive::Shutdown).await
     }
 
     /// Whether this id is retired, according to the entries that this member has applied.

@@ -11,6 +11,7 @@ use zke_tree::MemberId;
 use super::Leadership;
 use super::succession::{self, Reason, TRIED_MS, View, Voter};
 use crate::admin_error::{AdminError, failed, precondition};
+use crate::leader_changes::Motive;
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::clock::to_ms;
@@ -19,12 +20,12 @@ const MATCH_POLL: Duration = Duration::from_millis(1);
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Hands over to `to`, or else to the best other voter, after that voter has all entries.
-    pub(crate) async fn hand_over(&self, to: Option<MemberId>) -> Result<(), AdminError> {
-        self.transfer(Reason::Requested(to.map(|to| to.0))).await
+    pub(crate) async fn hand_over(&self, to: Option<MemberId>, motive: Motive) -> Result<(), AdminError> {
+        self.transfer(Reason::Requested(to.map(|to| to.0)), motive).await
     }
 
     /// Holds back proposals until a successor has all entries, and waits until another member leads.
-    pub(super) async fn transfer(&self, reason: Reason) -> Result<(), AdminError> {
+    pub(super) async fn transfer(&self, reason: Reason, motive: Motive) -> Result<(), AdminError> {
         self.hold(true);
         let _holding = Holding(self);
         let (to, round_trip) = self.wait_for_successor(reason).await?;
@@ -32,6 +33,9 @@ impl<R: AsyncRuntime> Leadership<R> {
         // As a follower, this member must give the successor the time for its election.
         *self.core.leader_round_trip.lock() = round_trip;
         let (me, mut metrics) = (self.core.member.id().0, self.core.watch_server());
+        let term = metrics.borrow_watched().vote.leader_id.term;
+        self.core.leader_changes.lock().on_hand_over(term, motive);
+        self.core.followers.lock().motive = motive;
         let limit_ms = self.core.flushes.timeouts().transfer_ms() + round_trip.transfer_ms();
         let moved = R::timeout(Duration::from_millis(limit_ms), async {
             self.core.raft.trigger().transfer_leader(to).await.map_err(failed)?;
@@ -149,7 +153,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
         if self.core.raft.is_leader() {
             // If the hand-over fails, the others elect a new leader as soon as this process has ended.
-            let _ = self.hand_over(None).await;
+            let _ = self.hand_over(None, Motive::Diverged).await;
         }
     }
 }

@@ -16,6 +16,7 @@ use self::stall::{CommitWatch, StallObservation, StallWatch, Stalled, count_ms};
 use super::Leadership;
 use super::succession::{self, Decision, Reason, Report, View};
 use crate::admin_error::AdminError;
+use crate::leader_changes::Motive;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::detach;
 use crate::timeouts::UNDER_WAY_MS_MAX;
@@ -47,7 +48,14 @@ pub(crate) async fn run<R: AsyncRuntime>(leadership: &Arc<Leadership<R>>, stalls
 }
 
 async fn hand_over<R: AsyncRuntime>(leadership: Arc<Leadership<R>>, reason: Reason) {
-    match leadership.transfer(reason).await {
+    let motive = match reason {
+        Reason::Requested(_) => Motive::Requested,
+        Reason::LowOnSpace => Motive::LowOnSpace,
+        Reason::Distant => Motive::Distant,
+        Reason::Stalled => Motive::Stalled,
+        Reason::HungDisk => Motive::HungDisk,
+    };
+    match leadership.transfer(reason, motive).await {
         Ok(()) => {}
         // A member whose disk hangs cannot save the vote for its successor.
         Err(AdminError::Timeout) => {

@@ -12,6 +12,7 @@ use zke_wire::{Role, Server, Zxid};
 
 use crate::admin_error::{AdminError, precondition};
 use crate::core::Core;
+use crate::leader_changes::Motive;
 use crate::leadership::Leadership;
 use crate::membership::chart_lists::ANNOUNCED_MS;
 use crate::membership::config_index;
@@ -260,7 +261,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
                 let expected = self.core.expect_config(config).await?;
                 self.core.change(ChangeMembers::SetNodes(BTreeMap::from([(member, node)])), expected).await?;
             }
-            Change::Leader { to } => self.leadership.hand_over(Some(MemberId(to))).await?,
+            Change::Leader { to } => self.leadership.hand_over(Some(MemberId(to)), Motive::Reconfig).await?,
             Change::Voters { voters, retire } => {
                 let ids = |ids: BTreeSet<u64>| ids.into_iter().map(MemberId).collect();
                 self.core.change_voters(control_epoch, config, ids(voters), ids(retire)).await?;

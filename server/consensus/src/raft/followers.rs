@@ -10,6 +10,7 @@ use std::time::Duration;
 use zke_tree::{MemberId, Origin};
 
 use crate::disk_health::DiskHealth;
+use crate::leader_changes::Motive;
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::clock::to_ms;
 
@@ -25,6 +26,8 @@ pub(crate) struct Followers<I> {
     reversions: u64,
     /// The last term in which this leader had no quorum, and lacked the history of a member.
     pub(crate) disputed_term: Option<u64>,
+    /// The motive of the last hand-over, which is sent to the members with its request.
+    pub(crate) motive: Motive,
 }
 
 struct Follower<I> {
@@ -48,7 +51,13 @@ struct Follower<I> {
 
 impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Followers<I> {
     pub(crate) fn new(near_round_trip: Duration) -> Followers<I> {
-        Followers { members: BTreeMap::new(), near_round_trip, reversions: 0, disputed_term: None }
+        Followers {
+            members: BTreeMap::new(),
+            near_round_trip,
+            reversions: 0,
+            disputed_term: None,
+            motive: Motive::default(),
+        }
     }
 
     /// Forgets the entries that a member has acknowledged, because another leader may have replaced them.

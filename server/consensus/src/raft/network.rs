@@ -168,7 +168,10 @@ impl<R: AsyncRuntime> PeerClient<R> {
 
     /// Sends one request and returns its answer.
     async fn call(&self, kind: StreamKind, request: Bytes) -> Rpc<R, Bytes> {
-        let call = async { self.open(kind).await?.call(request).await };
+        self.in_time(async { self.open(kind).await?.call(request).await }).await
+    }
+
+    async fn in_time(&self, call: impl Future<Output = io::Result<Bytes>> + Send) -> Rpc<R, Bytes> {
         let answer = R::timeout(Duration::from_millis(self.flushes.timeouts().call_ms()), call).await;
         answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(unreachable::<R>)
     }
@@ -218,7 +221,14 @@ impl<R: AsyncRuntime> NetTransferLeader<TypeConfig<R>> for PeerClient<R> {
         req: TransferLeaderRequest<TypeConfig<R>>,
         _option: RPCOption,
     ) -> Rpc<R, TransferLeaderResponse<TypeConfig<R>>> {
-        let answer = self.call(StreamKind::TransferLeader, codec::encode_transfer(&req)).await?;
+        // Earlier releases refuse a longer request, but skip a second frame.
+        let motive = Bytes::from(vec![self.followers.lock().motive as u8]);
+        let call = async {
+            let stream = self.open(StreamKind::TransferLeader).await?;
+            stream.outgoing.send(codec::encode_transfer(&req)).await.map_err(|_| peer::closed())?;
+            stream.call(motive).await
+        };
+        let answer = self.in_time(call).await?;
         codec::decode_transfer_response(answer).map_err(garbled::<R>)
     }
 }

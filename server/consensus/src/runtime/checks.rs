@@ -58,6 +58,10 @@ impl<R: AsyncRuntime> Checks<R> {
         }
     }
 
+    pub(crate) fn has_heard_leader(&self) -> bool {
+        self.leader_ms.load(Relaxed) > 0
+    }
+
     /// Returns the time since this member last answered its leader, or since it started.
     pub(crate) fn since_leader_ms(&self) -> u64 {
         self.elapsed_ms().saturating_sub(self.leader_ms.load(Relaxed))

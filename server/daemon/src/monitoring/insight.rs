@@ -95,6 +95,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
         close_ticket,
         closed_on_request,
         peers,
+        leader_changes: member.leader_changes(),
         follow: member.follow().map(|follow| report::status(&follow, paths)),
         following: status.serving == Serving::No(NotServing::Following),
     }

@@ -42,6 +42,8 @@ pub struct EnsembleMemory {
     pub is_restore_cleaned_up: bool,
     /// The generation of the spec for which no copies of unused passwords and keys are left.
     pub swept_generation: Option<i64>,
+    /// The last term whose leader was reported in an event.
+    pub reported_term: Option<u64>,
     pub pods: PodClocks,
     pub faults: FaultClocks,
     pub decision_age: DecisionAge,

@@ -73,6 +73,7 @@ impl Run<'_> {
         outcomes.note(Part::Finalizer, finalizer)?;
         outcomes.note(Part::PodTemplate, held.map_or(Ok(()), Err))?;
         let mut round = Box::pin(self.plan(outcomes)).await?;
+        self.report_leader_changes(&round.observation).await;
         let certificates = self.prepare(&mut round).await?;
         self.conclude(round, certificates).await
     }
@@ -341,6 +342,17 @@ impl Run<'_> {
             memory.of(&ensemble.uid, |known| known.swept_generation = generation);
         }
         Ok(())
+    }
+
+    async fn report_leader_changes(&self, observation: &Observation) {
+        let Some(leader) = observation.leader.as_ref().and_then(|(_, leader)| leader.status.as_ref()) else {
+            return;
+        };
+        let reported =
+            self.ensembles.memory.of(&self.ensemble.uid, |known| known.reported_term.replace(leader.term));
+        let Some(reported) = reported.or(self.ensemble.status.term) else { return };
+        let events = status::events::of_leader_changes(reported, leader, observation.answers.values());
+        publish(&self.context.recorder, &self.object, events).await;
     }
 
     /// Completes a reconciliation in which no step is taken.

@@ -1,6 +1,9 @@
-//! Events: one for each change that the conditions show, and one for each step of an operation.
+//! Events: one for each change that the conditions show, for each step of an operation, and for each new leader.
 
+use jiff::Timestamp;
 use kube::runtime::events::{Event, EventType};
+use zke_admin::leader_change::LeaderChange;
+use zke_admin::v1::StatusResponse;
 use zke_api::{CaPhase, ZkEnsembleStatus, condition};
 use zke_plan::{Reason, Step};
 use zke_report::RESTART_ADVICE;
@@ -99,9 +102,44 @@ pub fn of_step(step: &Step, target: Option<&str>) -> Event {
     event(EventType::Normal, step.name(), describe_step(step, target))
 }
 
+/// Returns the events for the leaders after the term `reported`, up to the present one, the oldest first.
+pub fn of_leader_changes<'a>(
+    reported: u64,
+    leader: &'a StatusResponse,
+    answers: impl Iterator<Item = &'a StatusResponse>,
+) -> Vec<Event> {
+    let members = answers.filter(|answer| answer.ensemble_id == leader.ensemble_id).chain([leader]);
+    let lists =
+        members.filter_map(|answer| serde_json::from_str::<Vec<LeaderChange>>(&answer.leader_changes).ok());
+    let new = lists.flatten().filter(|change| reported < change.term && change.term <= leader.term);
+    let of_change = |change: &LeaderChange| {
+        let time = Timestamp::from_millisecond(change.time_ms.cast_signed()).unwrap_or_default();
+        event(EventType::Normal, "LeaderChanged", format!("at {time:.0}, {change}"))
+    };
+    LeaderChange::merge(new).iter().rev().map(of_change).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_new_leader_gets_one_event() {
+        let change = |term| LeaderChange {
+            term,
+            leader: format!("zk-{term}"),
+            reason: "why".into(),
+            ..Default::default()
+        };
+        let leader_changes = serde_json::to_string(&[4, 3, 2, 1].map(change)).unwrap();
+        let leader = StatusResponse { term: 3, leader_changes, ..StatusResponse::default() };
+        let events = of_leader_changes(1, &leader, [&leader, &StatusResponse::default()].into_iter());
+        let notes: Vec<_> = events.into_iter().filter_map(|event| event.note).collect();
+        assert_eq!(
+            notes,
+            [2, 3].map(|pod| format!("at 1970-01-01T00:00:00Z, zk-{pod} became the leader: why"))
+        );
+    }
 
     #[test]
     fn an_event_uses_the_singular_for_one_member() {
