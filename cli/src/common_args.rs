@@ -21,6 +21,12 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
     parsed.ok_or("write a number and a unit, for example 500ms, 30s, 10m, 2h or 1d12h")
 }
 
+/// Parses a session id. Java logs ids in hex, and kazoo as decimal numbers.
+pub fn session_id(text: &str) -> Result<u64, &'static str> {
+    let id = text.parse().or_else(|_| u64::from_str_radix(text.trim_start_matches("0x"), 16));
+    id.map_err(|_| "a session id looks like 0x1a2b. For the holder of a lock, see OWNER in zke ls --long")
+}
+
 /// Parses a [`Moment`], and the two forms that only this program has: `10m ago`, and `before` a zxid or a time.
 pub fn moment(text: &str) -> Result<Moment, String> {
     let text = text.trim();

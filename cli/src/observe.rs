@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod console;
 pub mod report;
+pub mod session_details;
 pub mod sessions;
 pub mod status;
 pub mod top;

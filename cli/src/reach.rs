@@ -2,6 +2,7 @@
 
 pub mod cluster;
 mod credential_plugin;
+mod inquiry;
 pub mod login;
 pub mod member;
 mod proxy;
@@ -63,7 +64,7 @@ pub struct ConnectOptions {
     #[arg(long, global = true, value_name = "TIME", default_value = "10s", value_parser = crate::common_args::duration)]
     request_timeout: Duration,
     #[command(flatten)]
-    login: Login,
+    pub login: Login,
     /// The long names of all options on the command line, without their dashes, and their values.
     #[arg(skip)]
     pub typed: BTreeMap<String, Vec<String>>,

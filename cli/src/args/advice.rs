@@ -26,6 +26,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("read", &["ls", "tree", "du"]),
     ("readers", &["take-over"]),
     ("request", &["restore"]),
+    ("session_details", &["sessions"]),
     ("shell", &["take-over"]),
     ("source", &["ls"]),
     ("spec", &["restore"]),

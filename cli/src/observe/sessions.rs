@@ -9,10 +9,10 @@ use clap::Args;
 use futures::future::join_all;
 use jiff::Timestamp;
 use serde::Serialize;
-use zke_admin::insight::{Ending, Session, Summary};
+use zke_admin::insight::{Ending, Session, SessionDetails, Summary};
 
-use super::{FromMember, left_out, of};
-use crate::common_args::{EnsembleName, duration};
+use super::{FromMember, left_out, of, session_details};
+use crate::common_args::{EnsembleName, duration, session_id};
 use crate::exit::Exit;
 use crate::output::{self, BOLD, Format, PLAIN, age, cell, paint, paragraphs, table};
 use crate::reach::member::has_insight;
@@ -31,9 +31,9 @@ pub struct Filter {
     /// Also show sessions that their clients have closed
     #[arg(long)]
     all: bool,
-    /// Show everything about this session, for example 0x1a2b
+    /// Show the user, ephemeral nodes, watches and past connections of this session, for example 0x1a2b
     #[arg(long, value_name = "ID", value_parser = session_id)]
-    session: Option<String>,
+    session: Option<u64>,
     /// Show only this client
     #[arg(long, value_name = "IP[:PORT]")]
     client: Option<String>,
@@ -49,18 +49,24 @@ pub struct Filter {
 struct Lists {
     connected: Vec<FromMember<Session>>,
     ended: Vec<FromMember<Ending>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<SessionDetails>,
 }
 
 pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result<()> {
     let members = target.reachable().await?;
     let answers = members.iter().map(async |(member, summary)| {
-        (*member, member.sessions(summary).await.map(|sessions| (summary, sessions)))
+        (*member, target.sessions(member, summary).await.map(|sessions| (summary, sessions)))
     });
     let (mut lists, mut summaries) = (Lists::default(), Vec::new());
     for (_, (summary, sessions)) in answered(join_all(answers).await)? {
         lists.connected.extend(of(&summary.name, sessions.connected));
         lists.ended.extend(of(&summary.name, sessions.ended));
         summaries.push(summary.clone());
+    }
+    if let Some(id) = filter.session.filter(|_| !filter.ended) {
+        let found = session_details::collect(target, &members, id).await?;
+        lists.details = found.into_iter().next().map(|(_, details)| details);
     }
     let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
     filter.apply(&mut lists, now_ms);
@@ -71,15 +77,20 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
         filter.starts(&summaries),
     ];
     notes.iter().flatten().for_each(|note| output::note(note));
-    if let Some(session) =
-        filter.session.as_ref().filter(|_| lists.connected.is_empty() && lists.ended.is_empty())
+    if let Some(session) = filter
+        .session
+        .filter(|_| lists.details.is_none() && lists.connected.is_empty() && lists.ended.is_empty())
     {
         return Err(Exit::NotFound
-            .because(format!("no member has a record of session {session}: search the members' logs")));
+            .because(format!("no member has a record of session {session:#x}: search the members' logs")));
     }
     format.print(&lists, || {
+        let details = lists.details.as_ref();
+        let connection = details.and_then(|details| details.connection.as_ref());
         let parts = [
             (!filter.ended).then(|| filter.connected(&lists.connected)),
+            details.map(|details| session_details::text(target, details, filter.limit)),
+            connection.map(|connection| session_details::watches(target, connection, filter.limit)),
             has_verdicts.then(|| filter.ended(&lists.ended, now_ms)),
         ];
         paragraphs(parts.into_iter().flatten())
@@ -87,7 +98,7 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
 }
 
 impl Filter {
-    fn apply(&self, Lists { connected, ended }: &mut Lists, now_ms: u64) {
+    fn apply(&self, Lists { connected, ended, .. }: &mut Lists, now_ms: u64) {
         // Prefer the verdict of a member that was unavailable to the leader's: only that member has the measurements.
         let is_expiry = |one: &Ending| one.event == "Expired";
         let measured =
@@ -123,7 +134,7 @@ impl Filter {
         let ip = client
             .and_then(|client| client.parse::<std::net::SocketAddr>().ok())
             .map(|one| one.ip().to_canonical().to_string());
-        self.session.as_deref().is_none_or(|wanted| Some(wanted) == session)
+        self.session.is_none_or(|wanted| session == Some(&format!("{wanted:#x}")))
             && self.client.as_deref().is_none_or(|wanted| [client, ip.as_deref()].contains(&Some(wanted)))
     }
 
@@ -175,10 +186,4 @@ impl Filter {
             if rows > self.limit { format!(" (showing {}; see --limit)", self.limit) } else { String::new() };
         paint(BOLD, &format!("{name}: {rows}{cut}")) + "\n"
     }
-}
-
-/// Parses a session id. Java logs ids in hex, and kazoo as decimal numbers.
-fn session_id(text: &str) -> Result<String, std::num::ParseIntError> {
-    let id = text.parse().or_else(|_| u64::from_str_radix(text.trim_start_matches("0x"), 16))?;
-    Ok(format!("{id:#x}"))
 }

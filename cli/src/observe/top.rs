@@ -72,7 +72,7 @@ impl Round {
         let answers = target.survey().await.into_iter().map(async |(member, summary)| {
             let answer = async {
                 let summary = summary?;
-                anyhow::Ok((member.load(&summary).await?, summary))
+                anyhow::Ok((target.load(member, &summary).await?, summary))
             };
             answer.await.map_err(|error| format!("{}: {}", member.name, sentence(&error)))
         });

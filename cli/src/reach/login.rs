@@ -64,6 +64,12 @@ pub struct Tls {
 }
 
 impl Login {
+    pub fn is_given(&self) -> bool {
+        self.as_super
+            || self.cert.is_some()
+            || [&self.user, &self.zk_user, &self.auth].iter().any(|one| one.is_some())
+    }
+
     /// Returns the name and the password.
     pub async fn user(&self, managed: Option<&Managed>) -> Result<Option<(String, String)>> {
         if let Some(user) = &self.user {

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use zke_admin::follow::{self, FollowAnswer, FollowRequest};
-use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery, Load, Sessions, Summary};
+use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery, Summary};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{FollowMessage, InspectRequest};
 use zke_net::local_socket;
@@ -55,25 +55,12 @@ impl Member {
         Ok(self.ask(InsightQuery::Summary).await.unwrap_or(basic))
     }
 
-    pub async fn sessions(&self, summary: &Summary) -> Result<Sessions> {
-        if has_insight(summary) {
-            return self.ask(InsightQuery::Sessions).await;
-        }
-        Ok(Sessions { connected: words::sessions(&self.send_word("cons").await?), ended: Vec::new() })
-    }
-
-    pub async fn load(&self, summary: &Summary) -> Result<Load> {
-        if has_insight(summary) { self.ask(InsightQuery::Load).await } else { words::load(self).await }
-    }
-
-    async fn ask<T: DeserializeOwned>(&self, question: InsightQuery) -> Result<T> {
+    pub(super) async fn ask<T: DeserializeOwned>(&self, question: InsightQuery) -> Result<T> {
         let answer = match &self.route {
-            Route::Pod(cluster, _) => {
-                self.fetch(cluster, &format!("{HTTP_PREFIX}{}", question.word())).await?
-            }
-            Route::Host(_) => self.send_word(question.word()).await?,
+            Route::Pod(cluster, _) => self.fetch(cluster, &format!("{HTTP_PREFIX}{question}")).await?,
+            Route::Host(_) => self.send_word(&question.to_string()).await?,
             Route::Socket(_) => {
-                let request = InspectRequest { question: question.word().to_owned() };
+                let request = InspectRequest { question: question.to_string() };
                 self.admin(async |admin| admin.inspect(request).await).await?.answer
             }
         };
@@ -100,7 +87,7 @@ impl Member {
             within(self.request_timeout, async { exchange(self.dial(tls).await?, word).await }).await?;
         match answer.trim_end().strip_suffix(" is not executed because it is not in the whitelist.") {
             Some(word) => Err(Exit::Denied.because(format!(
-                "add {word} to 4lw.commands.whitelist in its zoo.cfg if every client may see the answer, or use --data-dir on the machine of a zkd"
+                "add {word} to 4lw.commands.whitelist in its zoo.cfg if every client may see the answer, log in as the super user, or use --data-dir on the machine of a zkd"
             ))),
             None => Ok(answer),
         }

@@ -44,12 +44,17 @@ pub struct Session {
 impl Session {
     /// Opens a session on the first member that accepts it. The session sees all writes that were acknowledged earlier.
     pub async fn open(target: &Target<'_>) -> Result<Self> {
+        // ZKE_HOSTS may name another ensemble than --data-dir does.
+        let is_remote = target.place.data_dirs.is_empty();
+        Self::open_at(target, target.members.iter().filter(|member| is_remote || member.has_socket())).await
+    }
+
+    /// Like [`Self::open`], for some of the members.
+    pub async fn open_at(target: &Target<'_>, members: impl IntoIterator<Item = &Member>) -> Result<Self> {
         let (login, managed) = (&target.place.login, target.managed.as_ref());
         let (tls, user) = (login.tls(managed).await?, login.user(managed).await?);
         let mut session = Err(no_members());
-        // ZKE_HOSTS may name another ensemble than --data-dir does.
-        let is_remote = target.place.data_dirs.is_empty();
-        for member in target.members.iter().filter(|member| is_remote || member.has_socket()) {
+        for member in members {
             let begun = within(member.request_timeout, Self::begin(member, tls.as_ref())).await;
             session = begun
                 .with_context(|| format!("no member accepts a session (see zke status): {}", member.name));

@@ -3,6 +3,8 @@
 //! The same questions are answered on the client port (as four-letter words), on the admin socket, and inside a pod on
 //! the HTTP port. Missing fields get their defaults, so that `zke` and `zkd` of different releases work together.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::follow::FollowStatus;
@@ -12,6 +14,10 @@ use crate::leader_change::LeaderChange;
 pub const HTTP_PREFIX: &str = "/zke/";
 /// The header that an HTTP request must have. Browsers do not let a website send headers that begin with `Sec-`.
 pub const HTTP_HEADER: &str = "sec-zke";
+/// The prefix of the path that the super user reads to ask a question. No such znode exists.
+pub const ZNODE_PREFIX: &str = "/zookeeper/zke-admin/";
+/// The number of hex digits of the session id in a question.
+const SESSION_DIGITS: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InsightQuery {
@@ -21,6 +27,8 @@ pub enum InsightQuery {
     Sessions,
     /// Answered with a [`Load`], after measuring it.
     Load,
+    /// Answered with the [`SessionDetails`] of this id, or with null.
+    Session(u64),
 }
 
 impl InsightQuery {
@@ -29,11 +37,31 @@ impl InsightQuery {
             Self::Summary => "zkem",
             Self::Sessions => "zkes",
             Self::Load => "zkel",
+            Self::Session(_) => "zked",
         }
     }
 
-    pub fn of_word(word: &[u8]) -> Option<Self> {
-        [Self::Summary, Self::Sessions, Self::Load].into_iter().find(|one| one.word().as_bytes() == word)
+    /// Returns the number of bytes that follow a word.
+    pub fn argument_bytes(word: &[u8]) -> usize {
+        if word == Self::Session(0).word().as_bytes() { SESSION_DIGITS } else { 0 }
+    }
+
+    /// Parses a word with its argument.
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        let id = text
+            .last_chunk::<SESSION_DIGITS>()
+            .and_then(|id| u64::from_str_radix(str::from_utf8(id).ok()?, 16).ok());
+        let mut all = [Self::Summary, Self::Sessions, Self::Load].into_iter().chain(id.map(Self::Session));
+        all.find(|one| one.to_string().as_bytes() == text)
+    }
+}
+
+impl fmt::Display for InsightQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Session(id) => write!(f, "{}{id:0SESSION_DIGITS$x}", self.word()),
+            _ => f.write_str(self.word()),
+        }
     }
 }
 
@@ -72,6 +100,8 @@ pub struct Summary {
     pub close_ticket: u32,
     /// The number of connections that `CloseConnections` has closed since the start.
     pub closed_on_request: u64,
+    /// Whether the member answers [`InsightQuery::Session`] and the super user. Members before 0.5.0 do not.
+    pub has_session_details: bool,
     /// The membership, including this member.
     pub peers: Vec<Peer>,
     pub leader_changes: Vec<LeaderChange>,
@@ -116,6 +146,43 @@ pub struct Session {
     pub requests: u64,
     pub queued: u64,
     pub ephemerals: Option<u64>,
+}
+
+/// One session of the ensemble. An optional list is `None` if the caller may not see it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct SessionDetails {
+    pub session: String,
+    pub timeout_ms: u64,
+    /// The member to which the client has connected last, if that is known.
+    pub last_member: Option<String>,
+    pub ephemerals: u64,
+    pub ephemeral_paths: Option<Vec<String>>,
+    /// `None` unless the client is connected to this member.
+    pub connection: Option<ConnectionDetails>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ConnectionDetails {
+    pub client: String,
+    pub tls: bool,
+    pub users: Option<Vec<String>>,
+    /// The start of the connection, since the Unix epoch.
+    pub connected_ms: u64,
+    pub requests: u64,
+    pub queued: u64,
+    pub max_latency_ms: u64,
+    pub watches: u64,
+    /// All watches, or a sample if there are very many.
+    pub watched: Option<Vec<Watch>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Watch {
+    pub path: String,
+    pub kind: String,
 }
 
 /// A session or a connection that has ended, or a client that was refused.

@@ -7,11 +7,13 @@
 mod holds;
 
 use std::cell::LazyCell;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use zke_admin::insight::InsightQuery;
 use zke_consensus::runtime::clock::Instant;
 use zke_consensus::{AsyncRuntime, MemberHandle, TokioRuntime};
 use zke_net::turn::end_turn;
@@ -40,6 +42,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between closing two connections during a shortage of memory.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Answers a question of the super user. Returns `None` while the process ends.
+pub type Insight = Box<dyn Fn(InsightQuery) -> Option<BoxFuture<'static, String>> + Send + Sync>;
+
 /// The state that all client connections of one process share.
 pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     pub member: MemberHandle<R>,
@@ -57,6 +62,8 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     pub busy_paths: BusyPaths,
     /// Holds clients that connect while this member does not serve.
     pub admission_queue: AdmissionQueue,
+    /// Set by the daemon.
+    pub insight: OnceLock<Insight>,
     pub(crate) random: Random,
     auth_config: Arc<SharedCredentials>,
     /// Limits the rate of new connections, if that is configured.
@@ -90,6 +97,7 @@ impl<R: AsyncRuntime> Clients<R> {
             stop: CancellationToken::new(),
             busy_paths: BusyPaths::default(),
             admission_queue: AdmissionQueue::default(),
+            insight: OnceLock::new(),
             random,
             auth_config,
             throttle,
@@ -245,6 +253,17 @@ impl<R: AsyncRuntime> Clients<R> {
     /// Returns the credentials that this server accepts now.
     pub fn auth_config(&self) -> Arc<AuthConfig> {
         Arc::clone(&self.auth_config.read())
+    }
+
+    /// Whether any login gives the rights of the super user.
+    pub fn has_super_user(&self) -> bool {
+        let (known, sasl) = (self.auth_config(), self.options.sasl.as_ref());
+        let can_log_in = |user: &String| known.has_sasl_user(user) || known.kerberos.is_some();
+        !known.super_digests.is_empty()
+            || known.x509_super_user.is_some()
+            || known.accounts.as_ref().is_some_and(|accounts| accounts.super_user.is_some())
+            || sasl
+                .is_some_and(|sasl| sasl.super_password.is_some() || sasl.super_users.iter().any(can_log_in))
     }
 
     /// Returns the time since this process began to serve clients, by the clock of the runtime.

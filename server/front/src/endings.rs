@@ -90,6 +90,11 @@ impl Endings {
         self.recent.lock().iter().flatten().cloned().collect()
     }
 
+    /// Returns the member to which a session was attached last, unless the session is known only from a snapshot.
+    pub(crate) fn last_member(&self, session: SessionId) -> Option<MemberId> {
+        Some(self.homes.lock().get(&session)?.origin?.member)
+    }
+
     /// Records that the process `origin` has created or attached a session. `own` means that `origin` is this process.
     pub(crate) fn attached(&self, session: SessionId, attach_epoch: u32, origin: Origin, own: bool) {
         let mut homes = self.homes.lock();

@@ -21,6 +21,7 @@ pub mod hub;
 pub mod login;
 pub mod relay;
 pub mod requests;
+pub mod session_details;
 pub mod socket;
 pub mod telemetry;
 mod verdict;

@@ -10,7 +10,7 @@ pub mod keeper;
 use bytes::{Buf, Bytes};
 use zke_tree::{Reconfig, WatchKind, WriteOp};
 use zke_wire::keeper::{Dialect, ListFilter};
-use zke_wire::{CreateMode, ErrorCode, OpCode, Request, Zxid};
+use zke_wire::{CreateMode, ErrorCode, OpCode, Request, Response, Zxid};
 
 use self::keeper::KeeperRead;
 
@@ -94,6 +94,8 @@ pub enum Read {
     Refused(ErrorCode),
     /// Like `Refused`, for a reconfig with too many servers.
     LongReconfig,
+    /// A request whose answer is already known.
+    Prepared(Box<Response>),
 }
 
 impl Read {
@@ -116,7 +118,7 @@ impl Read {
             Self::WhoAmI => "HOMI",
             Self::Close => "CLOS",
             Self::MultiRead { .. } => "MLTR",
-            Self::Refused(_) | Self::LongReconfig => "NA",
+            Self::Refused(_) | Self::LongReconfig | Self::Prepared(_) => "NA",
         }
     }
 
@@ -128,6 +130,7 @@ impl Read {
             | Self::Close
             | Self::FeatureFlags
             | Self::Refused(_)
+            | Self::Prepared(_)
             | Self::LongReconfig => 0,
             Self::FilteredList { list, .. } => list.path.len(),
             Self::Exists { path, .. }

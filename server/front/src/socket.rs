@@ -8,6 +8,7 @@ mod partial_request;
 mod read_ahead;
 mod read_buffer;
 mod reader;
+mod super_user;
 mod writer;
 
 use std::pin::pin;

@@ -1,12 +1,8 @@
 //! One session with its connection, its ephemeral nodes and its watches. Its password is never shown.
 
-use std::sync::Arc;
-
 use maud::{Markup, html};
 use serde::Deserialize;
-use zke_front::connection::Connection;
-use zke_front::hub::Hub;
-use zke_tree::WatchKind;
+use zke_front::session_details::{self, ConnectionDetails, Watch};
 use zke_wire::SessionId;
 
 use super::sessions::users;
@@ -15,9 +11,6 @@ use crate::layout::{Page, node_link, table};
 use crate::paging::Paged;
 use crate::problem::Problem;
 use crate::text::{self, url};
-
-/// The maximum number of watches to copy. Writes wait during the copy, which takes less than a millisecond.
-const WATCHES_MAX: usize = 20_000;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -29,32 +22,32 @@ struct Query {
 }
 
 pub fn show(context: &RequestContext) -> Result<Page, Problem> {
-    let (reader, query) = (context.super_reader()?, context.query::<Query>()?);
+    context.super_reader()?;
+    let query: Query = context.query()?;
     let id = u64::from_str_radix(query.id.trim_start_matches("0x"), 16).map_err(|_| Problem::NoSession)?;
     let id = SessionId(id.cast_signed());
-    let state = reader.state.read();
-    let timeout_ms = state.session(id).ok_or(Problem::NoSession)?.timeout_ms;
-    // The state limits the number and total size of a session's ephemeral nodes.
-    let ephemerals: Vec<String> = state.ephemerals_of(id).collect();
-    drop(state);
-    let hub = &context.console.clients.hub;
-    let connection = hub.connections().into_iter().rfind(|connection| connection.session() == id);
+    let details = session_details::of(&context.console.clients, id).ok_or(Problem::NoSession)?;
     let body = html! {
         div.heading { h1 { "Session " span.mono { (id) } } }
         section.card {
             dl.figures {
-                div { dt { "Timeout" } dd { (text::duration(timeout_ms.into())) } }
-                @if let Some(connection) = &connection { (connection_figures(connection)) }
+                div { dt { "Timeout" } dd { (text::duration(details.timeout_ms.cast_signed())) } }
+                @if let Some(connection) = &details.connection { (connection_figures(connection)) }
             }
         }
         div.columns {
-            section.card { (ephemeral_list(ephemerals, &query)) }
+            section.card { (ephemeral_list(details.ephemeral_paths.unwrap_or_default(), &query)) }
             section.card {
-                @if let Some(connection) = &connection {
-                    (watch_list(hub, connection, &query))
+                @if let Some(connection) = details.connection {
+                    (watch_list(connection, &query))
                 } @else {
                     h2 { "Watches" }
-                    p { "The client is not connected here. The console of its member shows its address and watches." }
+                    p {
+                        "The client is not connected here. "
+                        @if let Some(member) = &details.last_member { "It has connected to " (member) " last. " }
+                        "The console of its member shows its address and watches, and so does "
+                        code { "zke sessions --session " (id) } "."
+                    }
                 }
             }
         }
@@ -62,15 +55,14 @@ pub fn show(context: &RequestContext) -> Result<Page, Problem> {
     Ok(Page::new(&format!("Session {id}"), body))
 }
 
-fn connection_figures(connection: &Connection) -> Markup {
-    let (activity, _) = connection.activity();
+fn connection_figures(connection: &ConnectionDetails) -> Markup {
     html! {
-        div { dt { "Client" } dd { (connection.peer()) @if connection.is_encrypted() { " with TLS" } } }
-        div { dt { "Users" } dd { (users(connection)) } }
-        div { dt { "Connected" } dd { (text::moment(activity.established_ms.cast_signed())) } }
-        div { dt { "Requests" } dd { (text::number(connection.received.get())) } }
-        div { dt { "Pending" } dd { (text::number(connection.outstanding())) } }
-        div { dt { "Highest latency" } dd { (text::number(activity.max_latency_ms)) " ms" } }
+        div { dt { "Client" } dd { (connection.client) @if connection.tls { " with TLS" } } }
+        div { dt { "Users" } dd { (users(connection.users.as_deref().unwrap_or_default())) } }
+        div { dt { "Connected" } dd { (text::moment(connection.connected_ms.cast_signed())) } }
+        div { dt { "Requests" } dd { (text::number(connection.requests)) } }
+        div { dt { "Pending" } dd { (text::number(connection.queued)) } }
+        div { dt { "Highest latency" } dd { (text::number(connection.max_latency_ms)) " ms" } }
     }
 }
 
@@ -84,27 +76,14 @@ fn ephemeral_list(paths: Vec<String>, query: &Query) -> Markup {
     }
 }
 
-fn watch_list(hub: &Hub, connection: &Connection, query: &Query) -> Markup {
-    let all = hub.watches.lock();
-    let count = all.count_of(connection.id());
-    let watches = all.of_watcher(connection.id()).take(WATCHES_MAX);
-    let watches: Vec<_> = watches.map(|(path, kind)| (Arc::clone(path), kind_name(kind))).collect();
-    drop(all);
+fn watch_list(connection: ConnectionDetails, query: &Query) -> Markup {
+    let (count, watches) = (connection.watches as usize, connection.watched.unwrap_or_default());
     let paged = Paged::select(watches, query.watches, Ord::cmp);
-    let rows = html! { @for (path, kind) in &paged.rows { tr { td.wrap { (node_link(path, path)) } td { (kind) } } } };
+    let rows = html! { @for Watch { path, kind } in &paged.rows { tr { td.wrap { (node_link(path, path)) } td { (kind) } } } };
     html! {
         h2 { "Watches " span.muted { (text::number(count)) } }
         @if count > paged.total { p.muted { "Only " (text::number(paged.total)) " of them are listed." } }
         (paged.links("Pages of watches", |page| url("sessions/one", &[("id", &query.id), ("watches", page)])))
         @if count > 0 { (table("Watches", &["Path", "Kind"], 2, rows)) }
-    }
-}
-
-fn kind_name(kind: WatchKind) -> &'static str {
-    match kind {
-        WatchKind::Data | WatchKind::Any => "data",
-        WatchKind::Children => "children",
-        WatchKind::Persistent => "persistent",
-        WatchKind::PersistentRecursive => "persistent, recursive",
     }
 }

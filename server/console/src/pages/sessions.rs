@@ -112,8 +112,9 @@ impl Row {
                 .is_some_and(|one| hub.watches.lock().is_armed(filter, WatchKind::Any, one.id()));
         }
         self.id.to_string().contains(filter)
-            || connection
-                .is_some_and(|one| one.peer().to_string().contains(filter) || users(one).contains(filter))
+            || connection.is_some_and(|one| {
+                one.peer().to_string().contains(filter) || users(&one.users()).contains(filter)
+            })
     }
 
     fn render(&self) -> Markup {
@@ -121,7 +122,7 @@ impl Row {
             tr {
                 th scope="row" { (session_link(self.id)) }
                 @match &self.local {
-                    Some(local) => { td.mono { (local.connection.peer()) } td.wrap { (users(&local.connection)) } }
+                    Some(local) => { td.mono { (local.connection.peer()) } td.wrap { (users(&local.connection.users())) } }
                     None => td.muted colspan="2" { "not connected here" },
                 }
                 td.number { (text::duration(self.timeout_ms.into())) }
@@ -138,15 +139,6 @@ impl Row {
     }
 }
 
-/// The identities that a client has proved, without the digests of passwords.
-pub fn users(connection: &Connection) -> String {
-    let identities = connection.identities();
-    let names = identities.iter().filter_map(|id| match id.scheme.as_str() {
-        "ip" => None,
-        "super" => Some("super user".to_owned()),
-        "digest" => Some(format!("digest:{}", id.id.split(':').next()?)),
-        scheme => Some(format!("{scheme}:{}", id.id)),
-    });
-    let names: Vec<String> = names.collect();
-    if names.is_empty() { "anonymous".to_owned() } else { text::short(&names.join(", ")) }
+pub fn users(names: &[String]) -> String {
+    text::short(&names.join(", "))
 }

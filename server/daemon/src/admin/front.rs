@@ -21,7 +21,7 @@ pub(crate) struct Front {
 
 impl Front {
     pub(super) async fn inspect(&self, word: &str) -> Result<String, Status> {
-        let question = InsightQuery::of_word(word.as_bytes());
+        let question = InsightQuery::parse(word.as_bytes());
         let question = question.ok_or_else(|| Status::unimplemented("unknown query: update zkd"))?;
         let daemon = Arc::clone(&self.daemon);
         self.run(async move { insight::answer(&daemon, question, Caller::Administrator).await }).await

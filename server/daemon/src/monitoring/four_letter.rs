@@ -4,7 +4,7 @@
 //! alone decides which words are answered, in any state of the server. Long lists are built one at a time and truncated
 //! (see [`zke_net::work_limiter`] and [`super::view::lists`]), so that a flood of words cannot slow down writes.
 //!
-//! Three additional words serve the queries of `zke`: see [`super::insight`].
+//! Four additional words serve the queries of `zke`: see [`super::insight`].
 
 mod configuration;
 mod environment;
@@ -36,7 +36,7 @@ const WORDS: [&str; 18] = [
 ];
 
 /// Length of the argument of `stmk`: the mask, as Java writes a long.
-pub const TRACE_MASK_LEN: usize = 8;
+const TRACE_MASK_LEN: usize = 8;
 
 /// Returns the answer to `word`, after which the connection is closed; `None` if the word is unknown.
 /// `argument` is the text after the word. `asker` is listed among the clients, as in ZooKeeper.
@@ -47,7 +47,8 @@ pub async fn answer(
     asker: &ClientOrigin,
 ) -> Option<String> {
     let clients = &*daemon.clients;
-    if let Some(question) = InsightQuery::of_word(&word) {
+    let question = [&word, argument.get(..InsightQuery::argument_bytes(&word))?].concat();
+    if let Some(question) = InsightQuery::parse(&question) {
         return Some(insight::answer(daemon, question, Caller::Anonymous).await);
     }
     let word = known(&word)?;
@@ -120,9 +121,9 @@ fn known(word: &[u8; 4]) -> Option<&'static str> {
     WORDS.into_iter().find(|known| known.as_bytes() == word)
 }
 
-/// Returns whether `word` has an argument.
-pub fn takes_argument(word: [u8; 4]) -> bool {
-    word == *b"stmk"
+/// Returns the length of the argument of `word`.
+pub fn argument_bytes(word: [u8; 4]) -> usize {
+    if word == *b"stmk" { TRACE_MASK_LEN } else { InsightQuery::argument_bytes(&word) }
 }
 
 /// Resets the counters of each connection.

@@ -1,17 +1,21 @@
 //! Answers the queries of `zke` (see [`zke_admin::insight`]).
 //!
-//! An anonymous caller sees clients and paths only if a four-letter word in the whitelist shows them anyway.
+//! An anonymous caller sees clients and paths only if a four-letter word in the whitelist shows them anyway. It
+//! never sees users.
 
 mod load;
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::to_string;
 use tokio::time::timeout;
-use zke_admin::insight::{Ending, InsightQuery, Peer, Progress, Session, Sessions, Summary};
+use zke_admin::insight::{Ending, InsightQuery, Peer, Progress, Session, SessionDetails, Sessions, Summary};
 use zke_consensus::{MemberHandle, NotServing, Serving};
 use zke_front::clients::Clients;
 use zke_front::endings::Reason;
+use zke_front::session_details;
+use zke_wire::SessionId;
 
 use crate::daemon::Daemon;
 use crate::follow::report::{self, Paths};
@@ -23,33 +27,68 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
     Anonymous,
-    /// A caller who may use the admin socket, or forward a port of the pod.
+    /// A caller who may forward a port of the pod.
+    Forwarder,
+    /// The super user, or a caller who may use the admin socket.
     Administrator,
+}
+
+/// What a caller may see.
+#[derive(Clone, Copy)]
+struct Visible {
+    /// Addresses and session ids.
+    clients: bool,
+    users: bool,
+    /// The paths of requests and watches.
+    paths: bool,
+    ephemeral_paths: bool,
+}
+
+impl Visible {
+    fn to(caller: Caller, daemon: &Daemon) -> Self {
+        let by_word = |word| caller != Caller::Anonymous || daemon.allows_word(word);
+        let users = match caller {
+            Caller::Anonymous => false,
+            // Without a super user, nobody in Kubernetes could see them otherwise.
+            Caller::Forwarder => !daemon.clients.has_super_user(),
+            Caller::Administrator => true,
+        };
+        Self { clients: by_word("cons"), users, paths: by_word("wchp"), ephemeral_paths: by_word("dump") }
+    }
+}
+
+/// Lets the super user ask its questions on the client ports.
+pub fn serve_super_user(daemon: &Arc<Daemon>) {
+    let weak = Arc::downgrade(daemon);
+    daemon.clients.insight.get_or_init(|| {
+        Box::new(move |question| {
+            let daemon = weak.upgrade()?;
+            Some(Box::pin(async move { answer(&daemon, question, Caller::Administrator).await }))
+        })
+    });
 }
 
 /// Returns the answer as JSON, or a sentence that says why there is none.
 pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> String {
-    let may_see = |word| caller == Caller::Administrator || daemon.allows_word(word);
+    let (visible, limiter) = (Visible::to(caller, daemon), &daemon.list_limiter);
     let json = match question {
-        InsightQuery::Summary => to_string(&summary(daemon, caller).await),
-        InsightQuery::Sessions if !may_see("cons") => {
+        InsightQuery::Summary => Ok(to_string(&summary(daemon, caller).await)),
+        InsightQuery::Sessions | InsightQuery::Session(_) if !visible.clients => {
             return "cons is not executed because it is not in the whitelist.\n".to_owned();
         }
-        InsightQuery::Sessions => {
-            match daemon.list_limiter.run_here(|| to_string(&sessions(&daemon.clients))).await {
-                Ok(json) => json,
-                Err(_) => return "too many requests for long lists are in progress: try again\n".to_owned(),
-            }
-        }
+        InsightQuery::Sessions => limiter.run_here(|| to_string(&sessions(&daemon.clients))).await,
+        InsightQuery::Session(id) => limiter.run_here(|| to_string(&session(daemon, id, visible))).await,
         InsightQuery::Load => {
-            let with_paths = may_see("wchp");
-            let recent = if with_paths { &daemon.insight.load_with_paths } else { &daemon.insight.load };
-            let mut load = recent.get(load::measure(&daemon.clients, with_paths)).await;
-            load.clients.take_if(|_| !may_see("cons"));
-            to_string(&load)
+            let recent = if visible.paths { &daemon.insight.load_with_paths } else { &daemon.insight.load };
+            let mut load = recent.get(load::measure(&daemon.clients, visible.paths)).await;
+            load.clients.take_if(|_| !visible.clients);
+            Ok(to_string(&load))
         }
     };
-    json.unwrap_or_else(|error| error.to_string())
+    match json {
+        Ok(json) => json.unwrap_or_else(|error| error.to_string()),
+        Err(_) => "too many requests for long lists are in progress: try again\n".to_owned(),
+    }
 }
 
 async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
@@ -71,7 +110,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
     let listen = daemon.client_address.borrow().clone().or(daemon.config.security.secure_clients.clone());
     // Another program may answer at a port that this process has not opened.
     let listen = listen.filter(|listen| !daemon.closed_ports.lock().contains_key(&listen.port));
-    let paths = if caller == Caller::Administrator { Paths::Shown } else { Paths::Hidden };
+    let paths = if caller == Caller::Anonymous { Paths::Hidden } else { Paths::Shown };
     Summary {
         name: status.name,
         ensemble_id: status.identity.ensemble.map(|id| id.to_string()),
@@ -94,6 +133,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
         connections: view.connections,
         close_ticket,
         closed_on_request,
+        has_session_details: true,
         peers,
         leader_changes: member.leader_changes(),
         follow: member.follow().map(|follow| report::status(&follow, paths)),
@@ -115,6 +155,16 @@ async fn peers(member: &MemberHandle) -> Vec<Peer> {
         }),
     });
     peers.collect()
+}
+
+fn session(daemon: &Daemon, id: u64, visible: Visible) -> Option<SessionDetails> {
+    let mut details = session_details::of(&daemon.clients, SessionId(id.cast_signed()))?;
+    details.ephemeral_paths.take_if(|_| !visible.ephemeral_paths);
+    if let Some(connection) = &mut details.connection {
+        connection.users.take_if(|_| !visible.users);
+        connection.watched.take_if(|_| !visible.paths);
+    }
+    Some(details)
 }
 
 fn sessions(clients: &Clients) -> Sessions {

@@ -255,9 +255,10 @@ async fn serve_session<S: Transport>(mut client: Box<Client<S>>, first_message: 
 
 /// Reads the argument of a four-letter word. It is incomplete if it does not arrive in time.
 async fn argument(stream: &mut impl Transport, mut buffer: BytesMut, word: [u8; 4]) -> BytesMut {
-    if four_letter::takes_argument(word) {
+    let bytes = four_letter::argument_bytes(word);
+    if bytes > 0 {
         let _ = timeout(FLUSH_TIMEOUT, async {
-            while buffer.len() < four_letter::TRACE_MASK_LEN && stream.read_buf(&mut buffer).await? > 0 {}
+            while buffer.len() < bytes && stream.read_buf(&mut buffer).await? > 0 {}
             io::Result::Ok(())
         })
         .await;

@@ -15,6 +15,7 @@ use zke_net::listener::{Admitted, Listener, Policy, Socket};
 use zke_net::slots::{ConnectionSlot, NoSlot};
 
 use crate::daemon::Daemon;
+use crate::monitoring::insight;
 use crate::ports::accept::{self, ConnectionResources, PortProtocol};
 use crate::ports::client_ports::ClosedPort;
 use crate::process::workers::Workers;
@@ -30,6 +31,7 @@ pub async fn run(
     daemon: Arc<Daemon>,
     workers: Arc<Workers>,
 ) {
+    insight::serve_super_user(&daemon);
     let clients = &daemon.clients;
     let mut connections = JoinSet::new();
     let mut listener = Listener::new(socket, ClientPolicy(&daemon));

@@ -35,6 +35,8 @@ pub struct Identities {
     ids: IndexedIdentities,
     /// At most two for each identity.
     grants: Option<Arc<Vec<Grant>>>,
+    /// Whether a login has proved the super user. With `skipACL`, every client has the identity `super`.
+    is_super_user: bool,
 }
 
 /// Why credentials are refused. The answer is AuthFailed, or none for `OtherEnsemble` and `SchemeTooNew`. Then the
@@ -71,7 +73,11 @@ pub enum AuthError {
 impl Identities {
     /// Returns the identities of a connection from `address` that has not authenticated yet.
     pub fn of(address: IpAddr) -> Self {
-        Self { ids: IndexedIdentities::new([Id::new("ip", address.to_string())]), grants: None }
+        Self {
+            ids: IndexedIdentities::new([Id::new("ip", address.to_string())]),
+            grants: None,
+            is_super_user: false,
+        }
     }
 
     pub fn as_slice(&self) -> &[Id] {
@@ -99,6 +105,21 @@ impl Identities {
             |schemes: &[&str]| self.as_slice().iter().find(|id| schemes.contains(&id.scheme.as_str()));
         // With `skipACL`, every client is `super` without a login.
         first(&["x509", "sasl", "k8s"]).or_else(|| first(&["super"]).filter(|_| self.is_verified()))
+    }
+
+    pub(crate) fn is_super_user(&self) -> bool {
+        self.is_super_user
+    }
+
+    /// Returns the names of the logins, without the digests of passwords. Without a login, the only name is `anonymous`.
+    pub(crate) fn users(&self) -> Vec<String> {
+        let names = self.as_slice().iter().filter_map(|id| match id.scheme.as_str() {
+            "ip" | "super" => None,
+            "digest" => Some(format!("digest:{}", owner(&id.id))),
+            scheme => Some(format!("{scheme}:{}", id.id)),
+        });
+        let names: Vec<_> = names.chain(self.is_super_user.then(|| "super user".to_owned())).collect();
+        if names.is_empty() { vec!["anonymous".to_owned()] } else { names }
     }
 
     /// Whether the user of one of the logins was removed, or is no longer a super user.
@@ -181,6 +202,7 @@ impl Identities {
     pub fn add_certificate(&mut self, subject: String, auth_config: &AuthConfig) -> Result<(), AuthError> {
         if auth_config.x509_super_user.as_ref() == Some(&subject) {
             self.insert(Id::new("super", subject.clone()))?;
+            self.is_super_user = true;
         }
         self.insert(Id::new("x509", subject))
     }
@@ -206,6 +228,12 @@ impl Identities {
     }
 
     pub(crate) fn add_super(&mut self) -> Result<(), AuthError> {
+        self.skip_acl()?;
+        self.is_super_user = true;
+        Ok(())
+    }
+
+    pub(crate) fn skip_acl(&mut self) -> Result<(), AuthError> {
         self.insert(Id::new("super", ""))
     }
 

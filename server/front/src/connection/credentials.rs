@@ -163,6 +163,15 @@ impl Connection {
         step.map(|_| ())
     }
 
+    /// Returns the names of the client's logins, or `anonymous`.
+    pub fn users(&self) -> Vec<String> {
+        self.inner.lock().identities.users()
+    }
+
+    pub(crate) fn is_super_user(&self) -> bool {
+        self.inner.lock().identities.is_super_user()
+    }
+
     pub(crate) fn has_any_scheme(&self, schemes: &[String]) -> bool {
         self.inner.lock().identities.has_any(schemes)
     }
@@ -192,7 +201,7 @@ impl Connection {
     ) -> Result<(), AuthError> {
         let identities = &mut self.inner.lock().identities;
         if auth_config.skips_acl {
-            identities.add_super()?;
+            identities.skip_acl()?;
         }
         subject.map_or(Ok(()), |subject| identities.add_certificate(subject, auth_config))
     }

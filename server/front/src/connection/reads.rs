@@ -123,6 +123,7 @@ pub fn cost(read: &Read, state: &State) -> usize {
         Read::GetEphemerals { .. } => usize::MAX,
         Read::SetWatches(watches) => watches.len().saturating_mul(COST_OF_PATH),
         Read::GetAcl { path } => state.extent(path).acl_entries.saturating_mul(COST_OF_PATH),
+        Read::Prepared(_) => usize::MAX,
         Read::WhoAmI => COST_OF_IDENTITIES,
         Read::MultiRead { ops } if ops.len() > FEW_READS => usize::MAX,
         Read::MultiRead { ops } => ops.iter().fold(0, |sum: usize, op| {
@@ -199,6 +200,7 @@ pub fn answer(
         Read::Refused(code) => Response::Error(*code),
         Read::LongReconfig => return refuse(Limit::Servers, ErrorCode::BadArguments, xid, zxid, out),
         Read::Sync { path } => Response::Sync { path: path.clone() },
+        Read::Prepared(response) => Response::clone(response),
         Read::Close => Response::Empty,
         Read::WhoAmI => who_am_i(context.identities),
         Read::MultiRead { ops } => {

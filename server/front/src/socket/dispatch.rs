@@ -18,6 +18,7 @@ use crate::connection::{Arrival, Blocked, CloseStage, Connection, SaslInput};
 use crate::options::Options;
 use crate::requests::{self, Action, Read, keeper};
 use crate::socket::read_buffer::release_buffer;
+use crate::socket::super_user::AdminRequest;
 use crate::telemetry::refusal_log::Reason;
 use crate::verdict::{Cause, CloseReason};
 
@@ -47,6 +48,8 @@ pub(super) enum Wait {
     Ensemble,
     /// The token of the request with this xid must be checked on another thread.
     Kerberos(Box<(i32, Bytes, Box<dyn Negotiation>)>),
+    /// A request for the super user must be carried out.
+    Admin(Box<(AdminRequest, Arrival)>),
 }
 
 /// Waits, and then handles the request. This is rare, so decoding the request again costs less than copying every
@@ -89,6 +92,11 @@ pub(super) async fn wait_and_handle<R: AsyncRuntime>(
             Wait::Kerberos(login) => {
                 let (xid, token, negotiation) = *login;
                 return sasl(clients, connection, xid, SaslInput::Kerberos(negotiation.step(token).await));
+            }
+            Wait::Admin(asked) => {
+                let (request, arrival) = *asked;
+                Box::pin(request.serve(clients, connection, arrival)).await;
+                return None;
             }
             Wait::Ensemble => {
                 wait_for_ensemble(clients, connection).await;
@@ -136,6 +144,9 @@ pub(super) fn handle<R: AsyncRuntime>(
         clients.refusal_log.log(Some(connection.peer().ip()), &Reason::Anonymous);
         clients.stats.auth_failures.add(1);
         return Ok(Some(Stop::NoMore));
+    }
+    if let Some(request) = AdminRequest::of(&action) {
+        return Err(Wait::Admin(Box::new((request, arrival))));
     }
     clients.busy_paths.note(&action);
     if clients.options.dialect == Dialect::Keeper {

@@ -33,8 +33,8 @@ async fn answer(
     if !is_forwarded(&daemon, peer, &headers) {
         return Err(StatusCode::FORBIDDEN);
     }
-    let question = InsightQuery::of_word(word.as_bytes()).ok_or(StatusCode::NOT_FOUND)?;
-    Ok(insight::answer(&daemon, question, Caller::Administrator).await)
+    let question = InsightQuery::parse(word.as_bytes()).ok_or(StatusCode::NOT_FOUND)?;
+    Ok(insight::answer(&daemon, question, Caller::Forwarder).await)
 }
 
 async fn follow(
