@@ -68,7 +68,7 @@ pub enum Command {
     ///
     /// The exit code is 0 if the ensemble is healthy, 6 if it is degraded, and 5 if it serves no clients.
     Status(EnsembleName),
-    /// Show requests, latency, and the busiest paths and clients, live
+    /// Show requests and latency, and the load of each user, address, subtree and client, live
     Top(top::Top),
     /// List the sessions, and explain why sessions and connections have ended
     Sessions(sessions::Filter),

@@ -1,5 +1,6 @@
 //! Finds the ensemble that the arguments name, and queries its members.
 
+pub mod client_pods;
 pub mod cluster;
 mod credential_plugin;
 mod inquiry;

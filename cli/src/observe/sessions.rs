@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -16,7 +17,7 @@ use crate::common_args::{EnsembleName, duration, session_id};
 use crate::exit::Exit;
 use crate::output::{self, BOLD, Format, PLAIN, age, cell, paint, paragraphs, table};
 use crate::reach::member::has_insight;
-use crate::reach::{Target, answered};
+use crate::reach::{Target, answered, client_pods};
 
 /// Without `--since`, member starts within this time are reported. People often investigate the next morning.
 const RECENT: Duration = Duration::from_secs(24 * 3_600);
@@ -34,8 +35,8 @@ pub struct Filter {
     /// Show the user, ephemeral nodes, watches and past connections of this session, for example 0x1a2b
     #[arg(long, value_name = "ID", value_parser = session_id)]
     session: Option<u64>,
-    /// Show only this client
-    #[arg(long, value_name = "IP[:PORT]")]
+    /// Show only this client: an address, or in Kubernetes the name of a pod
+    #[arg(long, value_name = "IP[:PORT]|POD")]
     client: Option<String>,
     /// Show only sessions and connections that ended within this time, for example 10m
     #[arg(long, value_name = "TIME", value_parser = duration)]
@@ -69,7 +70,7 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
         lists.details = found.into_iter().next().map(|(_, details)| details);
     }
     let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
-    filter.apply(&mut lists, now_ms);
+    filter.apply(&mut lists, &filter.addresses(target).await, now_ms);
     let has_verdicts = summaries.iter().any(has_insight);
     let notes = [
         (!has_verdicts).then(|| "These servers do not report why sessions ended.".to_owned()),
@@ -98,7 +99,23 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
 }
 
 impl Filter {
-    fn apply(&self, Lists { connected, ended, .. }: &mut Lists, now_ms: u64) {
+    /// Returns the addresses that `--client` stands for.
+    async fn addresses(&self, target: &Target<'_>) -> Vec<String> {
+        let is_name =
+            |client: &&String| client.parse::<IpAddr>().is_err() && client.parse::<SocketAddr>().is_err();
+        let Some(name) = self.client.as_ref().filter(is_name) else {
+            return Vec::from_iter(self.client.clone());
+        };
+        let found = client_pods::addresses_of(target, name).await;
+        if found.is_empty() {
+            output::warn(&format!(
+                "{name} is neither an IP address nor a running pod that you may list: zke top shows the addresses"
+            ));
+        }
+        found
+    }
+
+    fn apply(&self, Lists { connected, ended, .. }: &mut Lists, addresses: &[String], now_ms: u64) {
         // Prefer the verdict of a member that was unavailable to the leader's: only that member has the measurements.
         let is_expiry = |one: &Ending| one.event == "Expired";
         let measured =
@@ -110,11 +127,11 @@ impl Filter {
             let ago = Duration::from_millis(now_ms.saturating_sub(one.time_ms));
             (shows_all || one.event != "Closed" && !is_replaced)
                 && self.since.is_none_or(|since| ago <= since)
-                && self.selects(one.session.as_deref(), one.client.as_deref())
+                && self.selects(addresses, one.session.as_deref(), one.client.as_deref())
         });
         ended.sort_by_key(|one| Reverse(one.value.time_ms));
         connected.retain(|FromMember { value: one, .. }| {
-            !self.ended && self.selects(Some(&one.session), Some(&one.client))
+            !self.ended && self.selects(addresses, Some(&one.session), Some(&one.client))
         });
         connected.sort_by_key(|one| Reverse(one.value.requests));
     }
@@ -130,12 +147,13 @@ impl Filter {
         ))
     }
 
-    fn selects(&self, session: Option<&str>, client: Option<&str>) -> bool {
+    fn selects(&self, addresses: &[String], session: Option<&str>, client: Option<&str>) -> bool {
         let ip = client
-            .and_then(|client| client.parse::<std::net::SocketAddr>().ok())
+            .and_then(|client| client.parse::<SocketAddr>().ok())
             .map(|one| one.ip().to_canonical().to_string());
         self.session.is_none_or(|wanted| session == Some(&format!("{wanted:#x}")))
-            && self.client.as_deref().is_none_or(|wanted| [client, ip.as_deref()].contains(&Some(wanted)))
+            && (self.client.is_none()
+                || addresses.iter().any(|wanted| [client, ip.as_deref()].contains(&Some(wanted))))
     }
 
     fn connected(&self, sessions: &[FromMember<Session>]) -> String {

@@ -225,6 +225,18 @@ impl Cluster {
         self.call(&format!("read the log of {name}"), self.pods().logs(name, &params)).await
     }
 
+    /// Lists the pods with these fields: in all namespaces if the user may do that, and else in this one.
+    pub async fn search_pods(&self, fields: &str) -> Result<Vec<Pod>> {
+        let params = ListParams::default().fields(fields).match_any();
+        let listed = match self.call("list pods", Api::all(self.client.clone()).list(&params)).await {
+            Err(error) if Exit::of(&error) == Exit::Denied => {
+                self.call("list pods", self.pods().list(&params)).await
+            }
+            listed => listed,
+        };
+        Ok(listed?.items)
+    }
+
     fn pods(&self) -> Api<Pod> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use zke_admin::insight::{BusyClient, Load, Session, Summary};
+use zke_admin::usage::Usage;
 
 use super::member::Member;
 use crate::exit::Exit;
@@ -70,7 +71,11 @@ pub async fn load(member: &Member) -> Result<Load> {
         earlier.into_iter().flatten().map(|one| (one.client, one.requests)).collect();
     let busy = |Session { session, client, requests, .. }| {
         let requests = rate(requests, earlier.get(&client).copied().unwrap_or(0));
-        (requests > 0).then_some(BusyClient { client, session, requests })
+        (requests > 0).then_some(BusyClient {
+            client,
+            session,
+            usage: Usage { requests, ..Usage::default() },
+        })
     };
     let received = |srvr| number(srvr, "Received:").unwrap_or(0);
     Ok(Load {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::follow::FollowStatus;
 use crate::leader_change::LeaderChange;
+use crate::usage::{Sum, Usage};
 
 /// The prefix of the HTTP path of a question. The question's word follows it.
 pub const HTTP_PREFIX: &str = "/zke/";
@@ -206,6 +207,8 @@ pub struct Load {
     pub requests: u64,
     pub reads: Option<Operations>,
     pub writes: Option<Operations>,
+    /// The flushes of the disk with the log.
+    pub flushes: Option<Operations>,
     pub latency_ms: Option<f64>,
     pub queued: u64,
     /// The busiest paths. `None` if the caller may not see them.
@@ -213,6 +216,16 @@ pub struct Load {
     pub paths: Option<Vec<BusyPath>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<Vec<BusyClient>>,
+    /// The sum of all connections. It comes with the following lists, which members before 0.5.0 do not have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total: Option<Usage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<Vec<Sum>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub addresses: Option<Vec<Sum>>,
+    /// Each row includes the subtrees below it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subtrees: Option<Vec<Sum>>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -236,5 +249,6 @@ pub struct BusyPath {
 pub struct BusyClient {
     pub client: String,
     pub session: String,
-    pub requests: u64,
+    #[serde(flatten)]
+    pub usage: Usage,
 }

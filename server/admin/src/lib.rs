@@ -9,6 +9,7 @@ pub mod follow;
 pub mod insight;
 pub mod leader_change;
 pub mod roles;
+pub mod usage;
 pub mod users;
 
 /// Types, client and server of `zkensemble.admin.v1`, which `cargo xtask protos` generates from `proto/admin.proto`.

@@ -25,6 +25,7 @@ pub mod pending;
 pub mod reads;
 pub mod replies;
 mod signals;
+mod traffic;
 mod unsent;
 
 use std::net::SocketAddr;
@@ -55,6 +56,7 @@ use crate::telemetry::stats::{Counter, Stats};
 use crate::verdict::Cause;
 use evidence::Trace;
 use signals::{Signal, Signals};
+use traffic::Traffic;
 use unsent::Unsent;
 
 pub use children_text::ChildrenText;
@@ -139,6 +141,7 @@ struct Inner {
     too_small_bytes: usize,
     activity: Activity,
     trace: Trace,
+    traffic: Traffic,
 }
 
 /// The stages in which a connection ends. A connection never returns to an earlier stage.
@@ -259,6 +262,7 @@ impl Connection {
                 account,
                 activity: Activity::begin(),
                 trace: Trace::default(),
+                traffic: Traffic::default(),
             }),
             signals: Signals::default(),
             relay: Arc::clone(&client_origin.relay),

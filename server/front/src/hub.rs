@@ -11,6 +11,7 @@
 
 pub mod barriers;
 mod injection;
+mod load;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -149,6 +150,7 @@ impl Hub {
             self.endings.disconnected(session, evidence);
         }
         drop(local);
+        self.add_load_of_ended(connection);
         // Remove the watches in steps, because the apply thread needs their lock too.
         while self.watches.lock().remove_some(connection.id()) {}
     }

@@ -122,8 +122,8 @@ impl Read {
         }
     }
 
-    /// Returns the total length of the paths in the request.
-    pub fn path_bytes(&self) -> usize {
+    /// Returns the path of the request, or the first one of a multiRead.
+    pub fn path(&self) -> Option<&str> {
         match self {
             Self::Ping
             | Self::WhoAmI
@@ -131,8 +131,9 @@ impl Read {
             | Self::FeatureFlags
             | Self::Refused(_)
             | Self::Prepared(_)
-            | Self::LongReconfig => 0,
-            Self::FilteredList { list, .. } => list.path.len(),
+            | Self::SetWatches(_)
+            | Self::LongReconfig => None,
+            Self::FilteredList { list, .. } => Some(&list.path),
             Self::Exists { path, .. }
             | Self::GetData { path, .. }
             | Self::GetAcl { path }
@@ -141,11 +142,35 @@ impl Read {
             | Self::Sync { path }
             | Self::AddWatch { path, .. }
             | Self::CheckWatches { path, .. }
-            | Self::RemoveWatches { path, .. } => path.len(),
-            Self::GetEphemerals { prefix } => prefix.as_ref().map_or(0, String::len),
+            | Self::RemoveWatches { path, .. } => Some(path),
+            Self::GetEphemerals { prefix } => prefix.as_deref(),
+            Self::MultiRead { ops } => ops.first().map(ReadOp::path),
+        }
+    }
+
+    /// Returns the total length of the paths in the request.
+    pub fn path_bytes(&self) -> usize {
+        match self {
             Self::SetWatches(watches) => watches.lists().into_iter().flatten().map(String::len).sum(),
             Self::MultiRead { ops } => ops.iter().map(|op| op.path().len()).sum(),
+            _ => self.path().map_or(0, str::len),
         }
+    }
+}
+
+/// Returns the first path that a write changes.
+pub(crate) fn written_path(op: &WriteOp) -> Option<&str> {
+    match op {
+        WriteOp::Create { path, .. }
+        | WriteOp::CreateContainer { path, .. }
+        | WriteOp::CreateIfNotExists { path, .. }
+        | WriteOp::CreateTtl { path, .. }
+        | WriteOp::Delete { path, .. }
+        | WriteOp::RemoveRecursive { path, .. }
+        | WriteOp::SetData { path, .. }
+        | WriteOp::SetAcl { path, .. } => Some(path),
+        WriteOp::Multi { ops } => ops.iter().find_map(written_path),
+        WriteOp::Check { .. } | WriteOp::CheckNotExists { .. } | WriteOp::Reconfig(_) => None,
     }
 }
 

@@ -5,6 +5,7 @@ pub mod audit;
 pub mod busy_paths;
 pub mod digest_log;
 pub mod limit_log;
+pub mod load;
 pub(crate) mod quota_log;
 pub mod refusal_log;
 pub mod stats;

@@ -15,7 +15,7 @@ const SHARED_FOR: Duration = Duration::from_millis(100);
 pub struct Insight {
     pub(crate) peers: Recent<Vec<Peer>>,
     pub(crate) load: Recent<Load>,
-    pub(crate) load_with_paths: Recent<Load>,
+    pub(crate) load_with_lists: Recent<Load>,
     /// The ticket for the next request to close connections, and how many were closed so far.
     pub(crate) closing: Mutex<(u32, u64)>,
 }
@@ -25,7 +25,7 @@ impl Default for Insight {
         Self {
             peers: Recent::new(SHARED_FOR),
             load: Recent::new(SHARED_FOR),
-            load_with_paths: Recent::new(SHARED_FOR),
+            load_with_lists: Recent::new(SHARED_FOR),
             closing: Mutex::new((ticket(), 0)),
         }
     }

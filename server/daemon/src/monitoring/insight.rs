@@ -78,12 +78,7 @@ pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> 
         }
         InsightQuery::Sessions => limiter.run_here(|| to_string(&sessions(&daemon.clients))).await,
         InsightQuery::Session(id) => limiter.run_here(|| to_string(&session(daemon, id, visible))).await,
-        InsightQuery::Load => {
-            let recent = if visible.paths { &daemon.insight.load_with_paths } else { &daemon.insight.load };
-            let mut load = recent.get(load::measure(&daemon.clients, visible.paths)).await;
-            load.clients.take_if(|_| !visible.clients);
-            Ok(to_string(&load))
-        }
+        InsightQuery::Load => Ok(to_string(&load::measure(daemon, visible).await)),
     };
     match json {
         Ok(json) => json.unwrap_or_else(|error| error.to_string()),

@@ -122,6 +122,14 @@ impl Identities {
         if names.is_empty() { vec!["anonymous".to_owned()] } else { names }
     }
 
+    /// Returns one of [`users`](Self::users). A verified one comes first, because anybody can invent a `digest` login.
+    pub(crate) fn main_user(&self) -> String {
+        self.users()
+            .into_iter()
+            .min_by_key(|name| name.starts_with("digest:") || !name.contains(':'))
+            .unwrap_or_default()
+    }
+
     /// Whether the user of one of the logins was removed, or is no longer a super user.
     pub(crate) fn is_revoked(&self, now: &AuthConfig) -> bool {
         self.grants.as_ref().is_some_and(|grants| grants.iter().any(|grant| grant.is_revoked(now)))

@@ -7,6 +7,7 @@ use zke_tree::{Applied, Event, Reply, State};
 use zke_wire::{ConnectResponse, ErrorCode, SessionId, Zxid};
 
 use super::signals::Signal;
+use super::traffic::Answered;
 use super::{
     Arrival, AttachedSession, CloseStage, Connection, DeferredReply, Inner, PendingRead, ProposedWrite,
     Watches,
@@ -14,7 +15,7 @@ use super::{
 use crate::connection::fifo::CHEAP_COST_MAX;
 use crate::connection::reads::{self, ReadContext, ReadOutcome, ReplyLimits};
 use crate::connection::replies;
-use crate::requests::Read;
+use crate::requests::{Read, written_path};
 use crate::telemetry::activity;
 use crate::telemetry::limit_log::Limit;
 use crate::verdict::{Cause, CloseReason};
@@ -100,7 +101,7 @@ impl Connection {
         if inner.identities_in_log.is_none() && state.keeps_identities() {
             inner.identities_in_log = Some(0);
         }
-        let Arrival { xid, received, .. } = arrival;
+        let (Arrival { xid, received, bytes: request_bytes }, counted_bytes) = (arrival, inner.traffic.bytes);
         let response = replies::of_write(applied);
         if matches!(applied.result, Ok(Reply::Reconfigured { .. })) {
             inner.has_changed_ensemble = true;
@@ -108,6 +109,13 @@ impl Connection {
         } else {
             self.push(&mut inner, 1, |_, out| response.encode(xid, applied.zxid, out));
         }
+        let error = match applied.result {
+            Err(code) | Ok(Reply::RolledBack { code, .. }) => Some(code),
+            Ok(_) => None,
+        };
+        let path = applied.command.client_write().and_then(|(_, op)| written_path(op));
+        let reply_bytes = inner.traffic.bytes - counted_bytes;
+        self.count_answer(&mut inner, &Answered { path, request_bytes, reply_bytes, error });
         let took = received.elapsed();
         self.stats.writes.record(took);
         let operation = activity::operation_of(applied.command);
@@ -182,12 +190,12 @@ impl Connection {
         if inner.ending >= CloseStage::Flushing {
             return ReadOutcome::Whole(0);
         }
-        let PendingRead { arrival: Arrival { xid, received, .. }, read, num_identities } = asked;
+        let PendingRead { arrival: Arrival { xid, received, bytes }, read, num_identities } = asked;
         let operation = read.operation();
         let mut answered = ReadOutcome::Whole(0);
         let mut long = None;
         let session = inner.session.map_or(SessionId::NONE, |attached| attached.id);
-        let before = inner.outbox.ready_bytes();
+        let (before, counted_bytes) = (inner.outbox.ready_bytes(), inner.traffic.bytes);
         self.push(inner, 0, |identities, out| {
             let identities = match read {
                 // Missed events are checked when they are queued, like all events.
@@ -205,20 +213,28 @@ impl Connection {
         // the connection before its client could read anything.
         let len = inner.outbox.ready_bytes().saturating_sub(before);
         inner.outbox.exempt(len, inner.outbox_pause_bytes());
-        if let ReadOutcome::Refused(limit) = answered {
+        if let ReadOutcome::Refused(limit, _) = answered {
             self.stats.limits.note(limit, self.peer.ip());
-            answered = ReadOutcome::Whole(1);
+        }
+        let mut error = None;
+        if let ReadOutcome::Refused(_, code) | ReadOutcome::Failed(code) = answered {
+            (answered, error) = (ReadOutcome::Whole(1), Some(code));
         }
         match answered {
             ReadOutcome::Whole(messages) => {
                 self.count_sent(messages);
+                let reply_bytes = inner.traffic.bytes - counted_bytes;
+                self.count_answer(
+                    inner,
+                    &Answered { path: read.path(), request_bytes: *bytes, reply_bytes, error },
+                );
                 let took = received.elapsed();
                 self.stats.reads.record(took);
                 let uptime = self.stats.uptime_at(*received) + took;
                 inner.activity.answered(operation, *xid, state.last_zxid(), uptime, took);
             }
             ReadOutcome::Part(messages) => self.count_sent(messages),
-            ReadOutcome::TooLong | ReadOutcome::Refused(_) => {}
+            ReadOutcome::TooLong | ReadOutcome::Refused(..) | ReadOutcome::Failed(_) => {}
             ReadOutcome::WatchesLost => {
                 return self.close_at(inner, Limit::Watches, CloseReason::Watches, CloseStage::Cut);
             }

@@ -153,6 +153,7 @@ impl Connection {
             Ok(token) => token.clone(),
             Err(_) if options.failed_clients_stay && refusal == ErrorCode::AuthFailed => None,
             Err(_) => {
+                inner.traffic.errors += 1;
                 self.push(inner, 1, |_, out| Response::encode_sasl_error(refusal, xid, out));
                 inner.trace.record_cause(Cause::Member(CloseReason::Credentials));
                 inner.end(CloseStage::Flushing, &self.signals, &self.stats);
@@ -237,6 +238,7 @@ impl Connection {
 
     /// Queues the reply to credentials, which always has zxid 0.
     fn answer_credentials(&self, inner: &mut Inner, xid: i32, response: &Response) {
+        inner.traffic.errors += u64::from(matches!(response, Response::Error(_)));
         self.push(inner, 1, |_, out| response.encode(xid, Zxid(0), out));
     }
 }

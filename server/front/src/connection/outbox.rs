@@ -87,6 +87,7 @@ impl Connection {
             return;
         }
         inner.replies.add(len);
+        inner.traffic.bytes += len as u64;
         self.stats.response_bytes.record(len as u64);
         self.count_sent(messages);
     }
@@ -97,6 +98,7 @@ impl Connection {
             return;
         }
         let before = inner.own_bytes();
+        inner.traffic.bytes += text.len() as u64;
         inner.outbox.push_text(text);
         inner.replies.add(inner.own_bytes() - before);
     }

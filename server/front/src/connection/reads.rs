@@ -88,6 +88,8 @@ impl ReplyLimits {
 pub enum ReadOutcome {
     /// The reply is written, preceded by its events. The value is the number of messages.
     Whole(u64),
+    /// An error is written as the reply.
+    Failed(ErrorCode),
     /// Only events are written, and the value is their number. The rest of the request still has to be answered.
     Part(u64),
     /// Nothing was done, since the reply would be longer than allowed.
@@ -98,7 +100,7 @@ pub enum ReadOutcome {
     /// when it sees the length. Pulsar then reads each node alone, but it treats every error code as final.
     BatchTooLong,
     /// An error is written as the reply, because of this limit.
-    Refused(Limit),
+    Refused(Limit, ErrorCode),
 }
 
 /// Estimates how long an answer takes, as the number of bytes that could be copied in that time.
@@ -195,7 +197,7 @@ pub fn answer(
         // As in ZooKeeper: nothing was processed, so the reply has no zxid.
         Read::Refused(code @ ErrorCode::Unimplemented) => {
             Response::Error(*code).encode(xid, Zxid::UNKNOWN, out);
-            return ReadOutcome::Whole(1);
+            return ReadOutcome::Failed(*code);
         }
         Read::Refused(code) => Response::Error(*code),
         Read::LongReconfig => return refuse(Limit::Servers, ErrorCode::BadArguments, xid, zxid, out),
@@ -324,12 +326,17 @@ pub fn answer(
         out.truncate(before);
         return ReadOutcome::TooLong;
     }
-    ReadOutcome::Whole(1)
+    match response {
+        // This is the normal answer for a missing node.
+        Response::Error(ErrorCode::NoNode) if matches!(read, Read::Exists { .. }) => ReadOutcome::Whole(1),
+        Response::Error(code) => ReadOutcome::Failed(code),
+        _ => ReadOutcome::Whole(1),
+    }
 }
 
 fn refuse(limit: Limit, code: ErrorCode, xid: i32, zxid: Zxid, out: &mut BytesMut) -> ReadOutcome {
     Response::Error(code).encode(xid, zxid, out);
-    ReadOutcome::Refused(limit)
+    ReadOutcome::Refused(limit, code)
 }
 
 fn sets_watches(read: &Read) -> bool {

@@ -118,7 +118,7 @@ impl Unsent {
 }
 
 impl LongText {
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match self {
             Self::Events(text) => text.cost(),
             Self::Children(text) => text.bytes(),

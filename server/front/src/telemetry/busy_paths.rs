@@ -7,7 +7,7 @@ use std::mem;
 use parking_lot::Mutex;
 use zke_tree::WriteOp;
 
-use crate::requests::{Action, Read};
+use crate::requests::{Action, Read, written_path};
 use crate::telemetry::stats::Gauge;
 
 /// Maximum number of counted paths. Above it, the less busy half is dropped.
@@ -29,11 +29,10 @@ pub struct BusyPaths {
 
 impl BusyPaths {
     /// Counts requests until `period` completes. Returns the paths, the busiest first. Only one call may run at a time.
-    pub async fn measure(&self, period: impl Future<Output = ()>) -> Vec<(String, AccessCounts)> {
+    pub async fn measure<T>(&self, period: impl Future<Output = T>) -> (T, Vec<(String, AccessCounts)>) {
         self.paths.lock().clear();
         let _measuring = self.measuring.hold();
-        period.await;
-        busiest(mem::take(&mut self.paths.lock()))
+        (period.await, busiest(mem::take(&mut self.paths.lock())))
     }
 
     pub(crate) fn note(&self, action: &Action) {
@@ -61,16 +60,8 @@ impl BusyPaths {
 
     fn note_write(&self, op: &WriteOp) {
         match op {
-            WriteOp::Create { path, .. }
-            | WriteOp::CreateContainer { path, .. }
-            | WriteOp::CreateIfNotExists { path, .. }
-            | WriteOp::CreateTtl { path, .. }
-            | WriteOp::Delete { path, .. }
-            | WriteOp::RemoveRecursive { path, .. }
-            | WriteOp::SetData { path, .. }
-            | WriteOp::SetAcl { path, .. } => self.count(path, |uses| uses.writes += 1),
             WriteOp::Multi { ops } => ops.iter().for_each(|op| self.note_write(op)),
-            WriteOp::Check { .. } | WriteOp::CheckNotExists { .. } | WriteOp::Reconfig(_) => {}
+            op => written_path(op).into_iter().for_each(|path| self.count(path, |uses| uses.writes += 1)),
         }
     }
 
@@ -100,7 +91,7 @@ mod tests {
         let read = |path: String| busy.note(&Action::Read(Read::GetAcl { path }));
         let path =
             |number: u32| if number.is_multiple_of(100) { "/hot".to_owned() } else { format!("/{number}") };
-        let paths = busy.measure(async { (0..10_000).map(path).for_each(read) }).await;
+        let ((), paths) = busy.measure(async { (0..10_000).map(path).for_each(read) }).await;
         assert_eq!(paths[0], ("/hot".to_owned(), AccessCounts { reads: 100, writes: 0 }));
         assert!(paths.len() <= PATHS_MAX);
     }

@@ -13,6 +13,7 @@ use zke_storage::Flushes;
 use zke_wire::EventKind;
 
 use crate::telemetry::limit_log::LimitLog;
+use crate::telemetry::load::LoadMeter;
 use crate::verdict::Reason;
 pub use namespaces::Namespaces;
 
@@ -58,6 +59,7 @@ pub struct Stats {
     /// Long requests that were refused because the memory for incomplete requests was used up.
     pub large_requests_rejected: Counter,
     pub limits: LimitLog,
+    pub(crate) load: LoadMeter,
     /// Verdicts about ended sessions, in the order of [`Reason::ALL`].
     pub sessions_ended: [Counter; Reason::ALL.len()],
     /// Commands that were applied here, from any member.
@@ -120,6 +122,7 @@ impl Default for Stats {
             throttle_waits: Counter::default(),
             large_requests_rejected: Counter::default(),
             limits: LimitLog::default(),
+            load: LoadMeter::default(),
             sessions_ended: Default::default(),
             commits: Counter::default(),
             elections: Counter::default(),

@@ -1,0 +1,55 @@
+//! Counts the requests, bytes and errors of a connection, under the lock that each answer holds anyway.
+
+use std::mem;
+
+use zke_admin::usage::Usage;
+use zke_wire::ErrorCode;
+
+use super::{Connection, Inner};
+
+/// The counts since the last measurement.
+#[derive(Default)]
+pub(super) struct Traffic {
+    pub requests: u64,
+    pub bytes: u64,
+    pub errors: u64,
+}
+
+/// A request whose reply was queued.
+pub(super) struct Answered<'a> {
+    /// The first path in the request.
+    pub path: Option<&'a str>,
+    pub request_bytes: usize,
+    pub reply_bytes: u64,
+    pub error: Option<ErrorCode>,
+}
+
+impl Connection {
+    /// Counts a request. The bytes of its reply were counted when they were queued.
+    pub(super) fn count_answer(&self, inner: &mut Inner, answered: &Answered<'_>) {
+        let (request_bytes, errors) = (answered.request_bytes as u64, u64::from(answered.error.is_some()));
+        inner.traffic.requests += 1;
+        inner.traffic.bytes += request_bytes;
+        inner.traffic.errors += errors;
+        if let Some(path) = answered.path {
+            let usage = Usage {
+                requests: 1,
+                bytes: request_bytes + answered.reply_bytes,
+                errors,
+                ..Usage::default()
+            };
+            self.stats.load.record(|sums| sums.add_path(path, self.id.0, usage));
+        }
+    }
+
+    /// Returns the usage since the previous call, without watches.
+    pub(crate) fn take_usage(&self) -> Usage {
+        let Traffic { requests, bytes, errors } = mem::take(&mut self.inner.lock().traffic);
+        Usage { requests, bytes, errors, connections: 1, watches: 0 }
+    }
+
+    /// Returns the login that is charged with the load.
+    pub(crate) fn user(&self) -> String {
+        self.inner.lock().identities.main_user()
+    }
+}
