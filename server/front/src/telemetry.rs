@@ -1,5 +1,6 @@
 //! Statistics and logs about clients.
 
+pub mod acl_log;
 pub mod activity;
 pub mod audit;
 pub mod busy_paths;

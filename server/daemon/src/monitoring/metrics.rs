@@ -148,6 +148,7 @@ impl Families {
         let waiting = stats.answers_waiting.get() as f64;
         self.gauge("zkd_answers_waiting", "Long replies that wait for others to be sent", waiting);
         let counters = [
+            ("zkd_acl_refused", "Requests that an ACL refused", &stats.acl.refusals),
             ("zkd_quota_refused", "Writes that a hard quota refused", &stats.quota_refused),
             ("zkd_quota_exceeded", "Writes above a quota that is not enforced", &stats.quota_exceeded),
             ("zkd_unread_closed", "Connections closed because clients did not read", &stats.unread_closed),

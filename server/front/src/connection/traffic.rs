@@ -31,6 +31,9 @@ impl Connection {
         inner.traffic.requests += 1;
         inner.traffic.bytes += request_bytes;
         inner.traffic.errors += errors;
+        if answered.error == Some(ErrorCode::NoAuth) {
+            self.stats.acl.note(self.peer.ip());
+        }
         if let Some(path) = answered.path {
             let usage = Usage {
                 requests: 1,

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use zke_storage::Flushes;
 use zke_wire::EventKind;
 
+use crate::telemetry::acl_log::AclLog;
 use crate::telemetry::limit_log::LimitLog;
 use crate::telemetry::load::LoadMeter;
 use crate::verdict::Reason;
@@ -59,6 +60,7 @@ pub struct Stats {
     /// Long requests that were refused because the memory for incomplete requests was used up.
     pub large_requests_rejected: Counter,
     pub limits: LimitLog,
+    pub acl: AclLog,
     pub(crate) load: LoadMeter,
     /// Verdicts about ended sessions, in the order of [`Reason::ALL`].
     pub sessions_ended: [Counter; Reason::ALL.len()],
@@ -122,6 +124,7 @@ impl Default for Stats {
             throttle_waits: Counter::default(),
             large_requests_rejected: Counter::default(),
             limits: LimitLog::default(),
+            acl: AclLog::default(),
             load: LoadMeter::default(),
             sessions_ended: Default::default(),
             commits: Counter::default(),
