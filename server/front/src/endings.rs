@@ -52,6 +52,8 @@ pub struct Verdict {
     pub peer: Option<SocketAddr>,
     pub reason: Reason,
     pub text: String,
+    /// The path of the long reply that `text` mentions. It is not logged, and not every caller may see it.
+    pub path: Option<String>,
 }
 
 /// The information that this process has about the end of a session or a connection.
@@ -184,7 +186,13 @@ impl Endings {
             } else {
                 tracing::debug!(%session, peer = client, ?reason, ?kind, "{text}");
             }
-            let verdict = Verdict { time, kind, session, peer, reason, text };
+            let path = match (&evidence, reason) {
+                (Evidence::Connection(_, facts), Reason::ClientDisconnected) => {
+                    facts.rejected_reply().and_then(|reply| reply.path.clone())
+                }
+                _ => None,
+            };
+            let verdict = Verdict { time, kind, session, peer, reason, text, path };
             keep(&mut self.recent.lock()[kind as usize], verdict, RECENT_MAX);
         }
         if expired > LOGGED_MAX {

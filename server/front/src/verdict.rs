@@ -9,6 +9,10 @@ use std::time::Duration;
 /// The time after a stall in which the stall can still explain the end of a connection. Stalls are measured once a
 /// second, and a busy machine may need another second to show their effects.
 const AFTERMATH: Duration = Duration::from_secs(2);
+/// The length of a frame from which Java's client can close its connection: the default of `jute.maxbuffer`.
+pub const LONG_REPLY_BYTES: u64 = 0xf_ffff;
+/// The time after its request in which a long reply can explain a disconnect. A client sees the length at once.
+const LONG_REPLY_AFTERMATH: Duration = Duration::from_secs(5);
 
 /// Why a session or a connection ended. Dashboards depend on these names: never rename one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +104,24 @@ pub struct Facts {
     pub unanswered: Duration,
     /// The latency of the last answer.
     pub latency: Duration,
+    pub long_reply: Option<Box<LongReply>>,
+}
+
+/// The last reply of at least [`LONG_REPLY_BYTES`].
+#[derive(Debug, Clone)]
+pub struct LongReply {
+    /// When the client had last sent something, on the clock of [`Facts::at`].
+    pub at: Duration,
+    pub bytes: u64,
+    pub path: Option<String>,
+}
+
+impl Facts {
+    /// Returns the long reply after which the client has closed the connection.
+    pub fn rejected_reply(&self) -> Option<&LongReply> {
+        let is_recent = |reply: &&LongReply| self.at <= reply.at + self.latency + LONG_REPLY_AFTERMATH;
+        self.long_reply.as_deref().filter(is_recent).filter(|_| self.cause == Some(Cause::Client))
+    }
 }
 
 /// A time in which this member did not work normally.
@@ -118,7 +140,7 @@ pub enum IncidentKind {
 
 /// Returns the reason with a human-readable explanation. `others` is the mean latency of the other clients meanwhile.
 pub fn judge(facts: &Facts, incidents: &[Incident], others: Option<Duration>) -> (Reason, String) {
-    let Facts { at, cause, timeout, silent, unread, unanswered, latency } = *facts;
+    let Facts { at, cause, timeout, silent, unread, unanswered, latency, .. } = *facts;
     // The threshold is a little below two thirds of the timeout, because the client's timer started earlier than ours.
     let threshold = timeout * 3 / 5;
     // Sums the durations of the incidents that overlap the last `period` of the connection.
@@ -143,6 +165,11 @@ pub fn judge(facts: &Facts, incidents: &[Incident], others: Option<Duration>) ->
         (Reason::ClosedByMember, format!("the member closed the connection because {objection}"))
     } else if cause == Some(Cause::Unread) || unread >= threshold + processor {
         (Reason::ClientNotReading, format!("the client did not read its answers for {}", span(unread)))
+    } else if let Some(LongReply { bytes, .. }) = facts.rejected_reply() {
+        let text = format!(
+            "the client closed the connection after a reply of {bytes} bytes, which may exceed the client's jute.maxbuffer"
+        );
+        (Reason::ClientDisconnected, text)
     } else if silent >= threshold + processor && unanswered.is_zero() && !has_waited {
         let member =
             others.map_or("was ready".to_owned(), |took| format!("answered others in {}", span(took)));
@@ -200,6 +227,17 @@ mod tests {
 
     fn with(facts: &Facts, kind: IncidentKind, from: u64, to: u64) -> Reason {
         judge(facts, &[Incident { kind, during: s(from)..s(to) }], None).0
+    }
+
+    #[test]
+    fn a_long_reply_explains_only_a_disconnect_by_the_client_soon_after_it() {
+        let is_named = |cause, at| {
+            let long_reply = Some(Box::new(LongReply { at: s(at), bytes: 2_000_000, path: None }));
+            judge(&Facts { long_reply, ..ended(cause) }, &[], None).1.contains("2000000 bytes")
+        };
+        assert!(
+            is_named(Cause::Client, 99) && !is_named(Cause::Client, 60) && !is_named(Cause::NotServing, 99)
+        );
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub async fn answer(daemon: &Daemon, question: InsightQuery, caller: Caller) -> 
         InsightQuery::Sessions | InsightQuery::Session(_) if !visible.clients => {
             return "cons is not executed because it is not in the whitelist.\n".to_owned();
         }
-        InsightQuery::Sessions => limiter.run_here(|| to_string(&sessions(&daemon.clients))).await,
+        InsightQuery::Sessions => limiter.run_here(|| to_string(&sessions(&daemon.clients, visible))).await,
         InsightQuery::Session(id) => limiter.run_here(|| to_string(&session(daemon, id, visible))).await,
         InsightQuery::Load => Ok(to_string(&load::measure(daemon, visible).await)),
     };
@@ -162,7 +162,7 @@ fn session(daemon: &Daemon, id: u64, visible: Visible) -> Option<SessionDetails>
     Some(details)
 }
 
-fn sessions(clients: &Clients) -> Sessions {
+fn sessions(clients: &Clients, visible: Visible) -> Sessions {
     let now = clients.uptime();
     let connected = clients.hub.connections().into_iter().filter_map(|connection| {
         let (id, timeout_ms) = connection.activity().1?;
@@ -183,7 +183,10 @@ fn sessions(clients: &Clients) -> Sessions {
         session: Some(verdict.session.to_string()),
         client: verdict.peer.map(|peer| peer.to_string()),
         reason: verdict.reason.name(),
-        verdict: verdict.text,
+        verdict: match verdict.path.filter(|_| visible.paths) {
+            Some(path) => format!("{}; the reply was for {path}", verdict.text),
+            None => verdict.text,
+        },
     });
     let refusals = clients.refusal_log.recent().into_iter().map(|refusal| Ending {
         time_ms: unix_ms(refusal.time),

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use super::{CloseStage, Connection};
 use crate::endings::Evidence;
-use crate::verdict::{Cause, CloseReason, Facts};
+use crate::verdict::{Cause, CloseReason, Facts, LongReply};
+
+/// The length at which the path in a verdict is truncated. Thousands of verdicts are kept.
+const PATH_MAX_BYTES: usize = 512;
 
 /// The part of the measurements that is under the connection's lock.
 #[derive(Debug, Default)]
@@ -16,6 +19,7 @@ pub(super) struct Trace {
     pub last_out: Duration,
     /// Whether a request waits outside the queue, or was dropped from it.
     pub has_unanswered: bool,
+    long_reply: Option<Box<LongReply>>,
 }
 
 impl Trace {
@@ -34,6 +38,12 @@ impl Connection {
     /// Returns the time since the last byte from the client.
     pub fn silence(&self, now: Duration) -> Duration {
         now.saturating_sub(Duration::from_millis(self.last_in_ms.load(Relaxed)))
+    }
+
+    pub(super) fn record_long_reply(&self, trace: &mut Trace, path: Option<&str>, bytes: u64) {
+        let path = path.map(|path| path[..path.floor_char_boundary(PATH_MAX_BYTES)].to_owned());
+        let at = Duration::from_millis(self.last_in_ms.load(Relaxed));
+        trace.long_reply = Some(Box::new(LongReply { at, bytes, path }));
     }
 
     pub(crate) fn record_cause(&self, cause: Cause) {
@@ -79,6 +89,7 @@ impl Connection {
             unread: since(inner.sending.progress_at),
             unanswered: since(waits.then_some(inner.trace.last_out)),
             latency: Duration::from_millis(inner.activity.last_latency_ms),
+            long_reply: inner.trace.long_reply.clone(),
         };
         Evidence::Connection(self.peer, facts)
     }

@@ -6,6 +6,7 @@ use zke_admin::usage::Usage;
 use zke_wire::ErrorCode;
 
 use super::{Connection, Inner};
+use crate::verdict::LONG_REPLY_BYTES;
 
 /// The counts since the last measurement.
 #[derive(Default)]
@@ -33,6 +34,9 @@ impl Connection {
         inner.traffic.errors += errors;
         if answered.error == Some(ErrorCode::NoAuth) {
             self.stats.acl.note(self.peer.ip());
+        }
+        if answered.reply_bytes >= LONG_REPLY_BYTES {
+            self.record_long_reply(&mut inner.trace, answered.path, answered.reply_bytes);
         }
         if let Some(path) = answered.path {
             let usage = Usage {
