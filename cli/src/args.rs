@@ -72,6 +72,11 @@ pub enum Command {
     Top(top::Top),
     /// List the sessions, and explain why sessions and connections have ended
     Sessions(sessions::Filter),
+    /// End a session, which deletes its ephemeral nodes and so frees its locks
+    ///
+    /// This needs the login of the super user, or --data-dir. In Kubernetes, the right to change the ZkEnsemble is enough
+    /// too, and without the operator the rights for a backup.
+    EndSession(crate::operate::end_session::EndSession),
     /// Open the web console of a member in the browser
     Console(console::Console),
     /// Write a support bundle, without Secrets, data of znodes, identities and session ids

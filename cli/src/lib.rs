@@ -58,6 +58,9 @@ async fn run(CommandLine { command, mut place, format }: CommandLine) -> Result<
         Command::Status(named) => status::run(&target(&named).await?, format).await,
         Command::Top(asked) => top::run(&target(&asked.named).await?, &asked, format).await,
         Command::Sessions(asked) => sessions::run(&target(&asked.named).await?, &asked, format).await,
+        Command::EndSession(asked) => {
+            operate::end_session::run(&place.find(None).await?, &asked, format).await
+        }
         Command::Report(asked) => report::run(&target(&asked.named).await?, &asked, format).await,
         Command::Console(asked) => console::run(&target(&asked.named).await?, &asked, format).await,
         Command::Znodes(command) => znodes::run(&place, command, format).await,

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod balance;
+pub mod end_session;
 pub mod hand_back;
 mod ignored;
 pub mod leader;

@@ -15,6 +15,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("claim", &["backups"]),
     ("command", &["restore"]),
     ("destination", &["backups"]),
+    ("end_session", &["end-session"]),
     ("in_place", &["restore"]),
     ("latest", &["restore"]),
     ("hand_back", &["hand-back"]),
@@ -40,7 +41,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("write", &["set", "rm"]),
 ];
 /// In these files, a string that begins with an option is an argument of `zkd`.
-const STARTING_PODS: &[&str] = &["by_pod", "hand_back", "volumes"];
+const STARTING_PODS: &[&str] = &["by_pod", "end_session", "hand_back", "volumes"];
 /// The rest of a line after one of these belongs to another program.
 const OTHER_PROGRAMS: &[&str] = &[
     "task.command",

@@ -67,7 +67,8 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
     }
     if let Some(id) = filter.session.filter(|_| !filter.ended) {
         let found = session_details::collect(target, &members, id).await?;
-        lists.details = found.into_iter().next().map(|(_, details)| details);
+        lists.details =
+            found.into_iter().next().map(|(_, details)| SessionDetails { handle: None, ..details });
     }
     let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
     filter.apply(&mut lists, &filter.addresses(target).await, now_ms);
@@ -118,8 +119,10 @@ impl Filter {
     fn apply(&self, Lists { connected, ended, .. }: &mut Lists, addresses: &[String], now_ms: u64) {
         // Prefer the verdict of a member that was unavailable to the leader's: only that member has the measurements.
         let is_expiry = |one: &Ending| one.event == "Expired";
-        let measured =
-            ended.iter().map(|one| &one.value).filter(|one| is_expiry(one) && one.client.is_some());
+        let measured = ended
+            .iter()
+            .map(|one| &one.value)
+            .filter(|one| is_expiry(one) && one.client.is_some() && one.reason != "Unknown");
         let measured: HashSet<_> = measured.map(|one| one.session.clone()).collect();
         let shows_all = self.all || self.session.is_some();
         ended.retain(|FromMember { value: one, .. }| {

@@ -159,6 +159,7 @@ impl Member {
                 call(&mut AdminClient::new(channel).max_decoding_message_size(ANSWER_MAX_BYTES)).await;
             answer.map(Response::into_inner).map_err(|status| match status.code() {
                 Code::FailedPrecondition => Exit::Conflict.because(status.message()),
+                Code::NotFound => Exit::NotFound.because(status.message()),
                 Code::Unimplemented => Exit::Failed.because("this zkd is too old for this command"),
                 _ => Exit::Unavailable.because(status.message()),
             })

@@ -48,7 +48,7 @@ pub struct StatusResponse {
     /// The reason why not, as text for people. Empty when ready.
     #[prost(string, tag = "18")]
     pub not_ready_reason: ::prost::alloc::string::String,
-    /// Changes with each call of CloseConnections. 0 in a release without that call.
+    /// Changes with each call of CloseConnections or EndSession. 0 in a release without these calls.
     #[prost(uint32, tag = "28")]
     pub close_ticket: u32,
     /// Whether the committed history on this disk conflicts with a leader's, or with another member's while there is no
@@ -474,6 +474,14 @@ pub struct CloseConnectionsResponse {
     #[prost(uint32, tag = "1")]
     pub closed: u32,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndSessionRequest {
+    /// From the SessionDetails of this process: see src/insight.rs.
+    #[prost(string, tag = "1")]
+    pub handle: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndSessionResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectRequest {
     #[prost(string, tag = "1")]
@@ -1175,6 +1183,31 @@ pub mod admin_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Ends a session, through any member that serves clients. NOT_FOUND if it does not exist.
+        pub async fn end_session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EndSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndSessionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zkensemble.admin.v1.Admin/EndSession",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zkensemble.admin.v1.Admin", "EndSession"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The following calls are only available on the unix socket.
         /// Answers a question of the command line: see src/insight.rs.
         pub async fn inspect(
@@ -1441,6 +1474,14 @@ pub mod admin_server {
             request: tonic::Request<super::CloseConnectionsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CloseConnectionsResponse>,
+            tonic::Status,
+        >;
+        /// Ends a session, through any member that serves clients. NOT_FOUND if it does not exist.
+        async fn end_session(
+            &self,
+            request: tonic::Request<super::EndSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndSessionResponse>,
             tonic::Status,
         >;
         /// The following calls are only available on the unix socket.
@@ -2325,6 +2366,49 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CloseConnectionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zkensemble.admin.v1.Admin/EndSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct EndSessionSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::EndSessionRequest>
+                    for EndSessionSvc<T> {
+                        type Response = super::EndSessionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EndSessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::end_session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EndSessionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

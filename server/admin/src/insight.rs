@@ -15,7 +15,8 @@ use crate::usage::{Sum, Usage};
 pub const HTTP_PREFIX: &str = "/zke/";
 /// The header that an HTTP request must have. Browsers do not let a website send headers that begin with `Sec-`.
 pub const HTTP_HEADER: &str = "sec-zke";
-/// The prefix of the path that the super user reads to ask a question. No such znode exists.
+/// The prefix of the path that the super user reads to ask a question. No such znode exists. A delete of the question
+/// about a session ends that session.
 pub const ZNODE_PREFIX: &str = "/zookeeper/zke-admin/";
 /// The number of hex digits of the session id in a question.
 const SESSION_DIGITS: usize = 16;
@@ -159,6 +160,10 @@ pub struct SessionDetails {
     pub last_member: Option<String>,
     pub ephemerals: u64,
     pub ephemeral_paths: Option<Vec<String>>,
+    /// The name of the session in the call `EndSession` of this process. Unlike the id, it may appear in objects of
+    /// Kubernetes. An anonymous caller gets none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handle: Option<String>,
     /// `None` unless the client is connected to this member.
     pub connection: Option<ConnectionDetails>,
 }

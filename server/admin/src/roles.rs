@@ -65,6 +65,7 @@ pub enum Method {
     Restore,
     RestoreSubtree,
     CloseConnections,
+    EndSession,
     Inspect,
     Restart,
     Follow,
@@ -86,7 +87,7 @@ impl StreamKind {
 }
 
 impl Method {
-    pub const ALL: [Method; 22] = [
+    pub const ALL: [Method; 23] = [
         Method::Status,
         Method::LeaderStatus,
         Method::Bootstrap,
@@ -105,6 +106,7 @@ impl Method {
         Method::Restore,
         Method::RestoreSubtree,
         Method::CloseConnections,
+        Method::EndSession,
         Method::Inspect,
         Method::Restart,
         Method::Follow,
@@ -141,6 +143,7 @@ impl Role {
             Method::LeaderStatus
             | Method::Bootstrap
             | Method::CloseConnections
+            | Method::EndSession
             | Method::Join
             | Method::TakeControl
             | Method::AddLearner

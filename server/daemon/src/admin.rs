@@ -474,6 +474,14 @@ impl Admin for Service {
         Ok(Response::new(api::CloseConnectionsResponse { closed }))
     }
 
+    async fn end_session(
+        &self,
+        request: Request<api::EndSessionRequest>,
+    ) -> Result<Response<api::EndSessionResponse>, Status> {
+        self.front(&request, Method::EndSession)?.end_session(request.into_inner().handle).await?;
+        Ok(Response::new(api::EndSessionResponse {}))
+    }
+
     async fn inspect(
         &self,
         request: Request<api::InspectRequest>,

@@ -4,6 +4,7 @@
 //! caller supplies the randomness. Only latencies are measured with the machine's own clock, and no decision depends on
 //! them.
 
+pub mod end_session;
 mod holds;
 
 use std::cell::LazyCell;

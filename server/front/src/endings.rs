@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
-use zke_tree::{MemberId, Origin, State};
+use zke_tree::{Command, MemberId, Origin, State};
 use zke_wire::SessionId;
 
 use crate::telemetry::keep;
@@ -64,6 +64,8 @@ pub(crate) enum Evidence {
     MemberLost(MemberId),
     /// A request to `zkd dev` expired the session of this client.
     Requested(Option<SocketAddr>),
+    /// An administrator ended the session of this client.
+    Administrator(Option<SocketAddr>),
     Nothing,
 }
 
@@ -74,7 +76,19 @@ struct LastAttachment {
     origin: Option<Origin>,
     attach_epoch: u32,
     is_here: bool,
+    /// Whether the next close is that of an administrator.
+    is_marked: bool,
     evidence: Option<Box<Evidence>>,
+}
+
+impl LastAttachment {
+    /// Returns the address of the `open` connection, or else that of the last one.
+    fn peer(&self, open: Option<&Evidence>) -> Option<SocketAddr> {
+        match open.or(self.evidence.as_deref()) {
+            Some(Evidence::Connection(peer, _)) => Some(*peer),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -104,7 +118,10 @@ impl Endings {
         // connection, which then explain the end of the session.
         let evidence =
             homes.remove(&session).filter(|home| home.is_here && own).and_then(|home| home.evidence);
-        homes.insert(session, LastAttachment { origin: Some(origin), attach_epoch, is_here: own, evidence });
+        homes.insert(
+            session,
+            LastAttachment { origin: Some(origin), attach_epoch, is_here: own, is_marked: false, evidence },
+        );
     }
 
     pub(crate) fn disconnected(&self, session: SessionId, evidence: Evidence) {
@@ -140,14 +157,29 @@ impl Endings {
         }
     }
 
+    /// Records a [`request_mark`] for an existing session.
+    pub(crate) fn mark(&self, session: SessionId) {
+        self.homes.lock().entry(session).or_default().is_marked = true;
+    }
+
+    /// Returns whether a close of this session follows a mark, and removes the mark.
+    pub(crate) fn take_mark(&self, session: SessionId) -> bool {
+        self.homes.lock().get_mut(&session).is_some_and(|home| mem::take(&mut home.is_marked))
+    }
+
     /// Like [`ended`](Self::ended), for a session that `zkd dev` has expired.
     pub(crate) fn expired_on_request(&self, session: SessionId, evidence: Option<Evidence>) {
         let Some(home) = self.homes.lock().remove(&session).filter(|home| home.is_here) else { return };
-        let peer = match evidence.as_ref().or(home.evidence.as_deref()) {
-            Some(Evidence::Connection(peer, _)) => Some(*peer),
-            _ => None,
-        };
-        self.queue(Kind::Expired, session, Evidence::Requested(peer));
+        self.queue(Kind::Expired, session, Evidence::Requested(home.peer(evidence.as_ref())));
+    }
+
+    /// Like [`ended`](Self::ended), after a mark. The process that has proposed the close (`own`) gives a verdict too,
+    /// because the client's member may be down.
+    pub(crate) fn ended_by_administrator(&self, session: SessionId, evidence: Option<Evidence>, own: bool) {
+        let home = self.homes.lock().remove(&session).unwrap_or_default();
+        if home.is_here || own {
+            self.queue(Kind::Expired, session, Evidence::Administrator(home.peer(evidence.as_ref())));
+        }
     }
 
     /// Forgets a session that had ended already when the leader expired it.
@@ -204,6 +236,14 @@ impl Endings {
     }
 }
 
+/// Returns the command that precedes the close of an administrator, so that all members can tell it from an expiry.
+///
+/// It is an attach with a wrong password, which changes nothing in any release. No client can cause it, because their
+/// timeouts are positive.
+pub(crate) fn request_mark(session: SessionId) -> Command {
+    Command::AttachSession { session, password: *b"ended on request", timeout_ms: 0 }
+}
+
 fn explain(
     kind: Kind,
     evidence: &Evidence,
@@ -230,6 +270,9 @@ fn explain(
         }
         Evidence::Requested(peer) => {
             (*peer, Reason::ClosedByMember, "a request to zkd dev expired the session".to_owned())
+        }
+        Evidence::Administrator(peer) => {
+            (*peer, Reason::ClosedByMember, "an administrator ended the session".to_owned())
         }
         Evidence::Nothing => {
             (None, Reason::Unknown, "this member has no record of the session's last connection".to_owned())

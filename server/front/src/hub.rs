@@ -31,7 +31,7 @@ use crate::admission::account::Accounts;
 use crate::connection::client_origin::ClientOrigin;
 use crate::connection::pending::Pending;
 use crate::connection::{Access, CloseStage, Connection, ConnectionId, SharedEvents, Watches};
-use crate::endings::{Endings, Evidence};
+use crate::endings::{Endings, Evidence, request_mark};
 use crate::faults::Faults;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::digest_log::DigestLog;
@@ -190,7 +190,11 @@ impl Hub {
             }
             (Command::CloseSession { session, .. }, Ok(_)) => {
                 let evidence = self.cut_session(*session, Cause::Expiry);
-                if client.is_none() && self.faults.get().is_some_and(|faults| faults.is_expired(*session)) {
+                if self.endings.take_mark(*session) && client.is_none() {
+                    self.endings.ended_by_administrator(*session, evidence, own);
+                } else if client.is_none()
+                    && self.faults.get().is_some_and(|faults| faults.is_expired(*session))
+                {
                     self.endings.expired_on_request(*session, evidence);
                 } else {
                     self.endings.ended(*session, client.map(Evidence::Closed).or(evidence));
@@ -198,6 +202,12 @@ impl Hub {
             }
             (Command::CloseSession { session, .. }, Err(_)) if state.session(*session).is_none() => {
                 self.endings.forget(*session);
+            }
+            (Command::CloseSession { session, .. }, Err(_)) => _ = self.endings.take_mark(*session),
+            (command @ Command::AttachSession { session, .. }, Err(_))
+                if *command == request_mark(*session) && state.session(*session).is_some() =>
+            {
+                self.endings.mark(*session);
             }
             _ => {}
         }

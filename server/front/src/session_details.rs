@@ -34,6 +34,7 @@ pub fn of(Clients { member, hub, .. }: &Clients, id: SessionId) -> Option<Sessio
             .and_then(|last| Some(member.status().members.remove(&last)?.name)),
         ephemerals: ephemerals.len() as u64,
         ephemeral_paths: Some(ephemerals),
+        handle: None,
         connection: connection.map(|connection| of_connection(hub, &connection)),
     })
 }

@@ -6,6 +6,7 @@
 mod backups;
 mod blank_member;
 mod disk;
+mod end_session;
 mod member;
 mod probes;
 mod report;
@@ -54,6 +55,9 @@ pub enum Command {
     /// Do one step of zke restore or zke recover on a volume of the Helm chart
     #[command(hide = true)]
     InPlace(in_place::InPlace),
+    /// End a session for zke end-session, on a volume of the Helm chart
+    #[command(hide = true)]
+    EndSession(end_session::EndSession),
     /// Print one line of JSON for each backup in a folder or a bucket, the oldest first
     List(list::List),
     /// Count the backups at a destination that a ZkBackupSchedule does not manage
@@ -98,6 +102,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::HandBack(asked) => (asked.report.clone(), asked.run()),
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
         Command::InPlace(step) => (step.report.clone(), step.run()),
+        Command::EndSession(end) => (end.report.clone(), end.run()),
         Command::List(list) => (list.report.clone(), list.run()),
         Command::Survey(survey) => (survey.report.clone(), survey.run()),
         Command::Prune(prune) => (prune.report.clone(), prune.run()),

@@ -50,3 +50,28 @@ impl fmt::Display for CloseConnections {
         write!(f, "{}={}@{}", self.pod, self.count, self.ticket)
     }
 }
+
+/// Ends the session for which a pod has given this handle, if the member still has this ticket. Written as
+/// `POD=HANDLE@TICKET`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EndSession {
+    pub pod: String,
+    pub handle: String,
+    pub ticket: u32,
+}
+
+impl EndSession {
+    pub const ANNOTATION: &str = "zkensemble.dev/end-session";
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let (pod, rest) = text.split_once('=')?;
+        let (handle, ticket) = rest.split_once('@')?;
+        Some(Self { pod: pod.to_owned(), handle: handle.to_owned(), ticket: ticket.parse().ok()? })
+    }
+}
+
+impl fmt::Display for EndSession {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}@{}", self.pod, self.handle, self.ticket)
+    }
+}

@@ -7,6 +7,7 @@ pub mod access;
 pub mod admission;
 pub mod balance;
 mod disks;
+pub mod end_session;
 mod live_settings;
 pub mod missing_pods;
 pub mod monitoring;

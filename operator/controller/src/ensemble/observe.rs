@@ -92,6 +92,13 @@ pub struct Observation {
 }
 
 impl Observation {
+    /// Returns the member that a request of `zke` names, if its ticket is unused and the ensemble is not suspended.
+    pub fn member_with_ticket(&self, ensemble: &Ensemble, pod: &str, ticket: u32) -> Option<Member> {
+        let ordinal = ensemble.names.pod_ordinal(pod).filter(|_| !ensemble.spec.suspend)?;
+        self.answers.get(&ordinal).filter(|answer| answer.close_ticket == ticket)?;
+        self.members.get(&ordinal).cloned()
+    }
+
     /// Makes an observation. `silences` are the members that did not answer earlier.
     pub async fn take(
         client: &Client,

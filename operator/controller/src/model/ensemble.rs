@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Resource, ResourceExt};
-use zke_api::request::{CloseConnections, MoveLeader};
+use zke_api::request::{CloseConnections, EndSession, MoveLeader};
 use zke_api::{
     Auth, Bootstrap, CA_ROTATED_AT_ANNOTATION, ClientTls, ENSEMBLE_ID_ANNOTATION, Follow, Image, Kerberos,
     Latest, PolicyType, RESTARTED_AT_ANNOTATION, RetentionPolicy, TlsMode, ZkEnsemble, ZkEnsembleSpec,
@@ -49,6 +49,7 @@ pub struct Ensemble {
     pub pod_ids: PodIds,
     pub move_leader: Option<MoveLeader>,
     pub close_connections: Option<CloseConnections>,
+    pub end_session: Option<EndSession>,
     pub owner: OwnerReference,
 }
 
@@ -86,6 +87,7 @@ impl Ensemble {
             close_connections: annotation(CloseConnections::ANNOTATION)
                 .as_deref()
                 .and_then(CloseConnections::parse),
+            end_session: annotation(EndSession::ANNOTATION).as_deref().and_then(EndSession::parse),
             names: Names {
                 namespace: metadata.namespace.unwrap_or_default(),
                 name: metadata.name.unwrap_or_default(),

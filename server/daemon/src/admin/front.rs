@@ -7,6 +7,7 @@ use tokio::runtime::Handle;
 use tonic::Status;
 use zke_admin::insight::InsightQuery;
 use zke_admin::v1::CloseConnectionsRequest;
+use zke_front::clients::end_session::EndError;
 
 use crate::daemon::Daemon;
 use crate::monitoring::insight::{self, Caller};
@@ -38,6 +39,15 @@ impl Front {
             )
         })?;
         Ok(closed as u32)
+    }
+
+    pub(super) async fn end_session(&self, handle: String) -> Result<(), Status> {
+        let daemon = Arc::clone(&self.daemon);
+        let ended = self.run(async move { daemon.insight.end_session(&daemon.clients, &handle).await });
+        ended.await?.map_err(|error| match error {
+            EndError::NoSession => Status::not_found(format!("{error}, or this member has restarted")),
+            EndError::NotServing(_) | EndError::Stalled => Status::unavailable(error.to_string()),
+        })
     }
 
     pub(super) async fn run<T: Send + 'static>(

@@ -5,6 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use zke_admin::insight::{Load, Peer};
 use zke_front::clients::Clients;
+use zke_front::clients::end_session::EndError;
+use zke_wire::SessionId;
 
 use crate::daemon::recent::Recent;
 
@@ -18,6 +20,8 @@ pub struct Insight {
     pub(crate) load_with_lists: Recent<Load>,
     /// The ticket for the next request to close connections, and how many were closed so far.
     pub(crate) closing: Mutex<(u32, u64)>,
+    /// The random number that hides a session id in its handle.
+    handle_mask: u64,
 }
 
 impl Default for Insight {
@@ -27,6 +31,7 @@ impl Default for Insight {
             load: Recent::new(SHARED_FOR),
             load_with_lists: Recent::new(SHARED_FOR),
             closing: Mutex::new((ticket(), 0)),
+            handle_mask: rand::random(),
         }
     }
 }
@@ -34,6 +39,22 @@ impl Default for Insight {
 impl Insight {
     pub fn close_ticket(&self) -> u32 {
         self.closing.lock().0
+    }
+
+    pub fn handle_of(&self, session: u64) -> String {
+        format!("{:x}", session ^ self.handle_mask)
+    }
+
+    /// Ends the session with this handle. The ticket changes, so that the operator does not repeat the request.
+    pub async fn end_session(&self, clients: &Clients, handle: &str) -> Result<(), EndError> {
+        let ended = match u64::from_str_radix(handle, 16) {
+            Ok(handle) => {
+                clients.end_session(SessionId((handle ^ self.handle_mask).cast_signed()), None).await
+            }
+            Err(_) => Err(EndError::NoSession),
+        };
+        self.closing.lock().0 = ticket();
+        ended
     }
 
     /// Closes up to `count` connections, and returns their number. Returns `None` if the ticket is not the current one.

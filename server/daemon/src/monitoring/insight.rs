@@ -42,6 +42,7 @@ struct Visible {
     /// The paths of requests and watches.
     paths: bool,
     ephemeral_paths: bool,
+    handles: bool,
 }
 
 impl Visible {
@@ -53,7 +54,13 @@ impl Visible {
             Caller::Forwarder => !daemon.clients.has_super_user(),
             Caller::Administrator => true,
         };
-        Self { clients: by_word("cons"), users, paths: by_word("wchp"), ephemeral_paths: by_word("dump") }
+        Self {
+            clients: by_word("cons"),
+            users,
+            paths: by_word("wchp"),
+            ephemeral_paths: by_word("dump"),
+            handles: caller != Caller::Anonymous,
+        }
     }
 }
 
@@ -154,6 +161,7 @@ async fn peers(member: &MemberHandle) -> Vec<Peer> {
 
 fn session(daemon: &Daemon, id: u64, visible: Visible) -> Option<SessionDetails> {
     let mut details = session_details::of(&daemon.clients, SessionId(id.cast_signed()))?;
+    details.handle = visible.handles.then(|| daemon.insight.handle_of(id));
     details.ephemeral_paths.take_if(|_| !visible.ephemeral_paths);
     if let Some(connection) = &mut details.connection {
         connection.users.take_if(|_| !visible.users);

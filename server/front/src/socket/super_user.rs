@@ -5,9 +5,11 @@
 
 use zke_admin::insight::{InsightQuery, ZNODE_PREFIX};
 use zke_consensus::AsyncRuntime;
-use zke_wire::{ErrorCode, Response, Stat};
+use zke_tree::WriteOp;
+use zke_wire::{ErrorCode, Response, SessionId, Stat};
 
 use crate::clients::Clients;
+use crate::clients::end_session::EndError;
 use crate::connection::{Arrival, Connection};
 use crate::requests::{Action, Read};
 
@@ -15,6 +17,8 @@ use crate::requests::{Action, Read};
 pub(super) enum AdminRequest {
     /// A getData of a question.
     Ask(InsightQuery),
+    /// A delete of the question about a session.
+    End(SessionId),
 }
 
 impl AdminRequest {
@@ -22,6 +26,10 @@ impl AdminRequest {
         let question = |path: &str| InsightQuery::parse(path.strip_prefix(ZNODE_PREFIX)?.as_bytes());
         match action {
             Action::Read(Read::GetData { path, .. }) => question(path).map(Self::Ask),
+            Action::Write(WriteOp::Delete { path, .. }) => match question(path)? {
+                InsightQuery::Session(id) => Some(Self::End(SessionId(id.cast_signed()))),
+                _ => None,
+            },
             _ => None,
         }
     }
@@ -35,7 +43,19 @@ impl AdminRequest {
     ) {
         connection.output_follows();
         let response = match self {
-            _ if !connection.is_super_user() => Response::Error(ErrorCode::NoAuth),
+            _ if !connection.is_super_user() => {
+                if let Self::End(session) = self {
+                    clients.audit_end(session, Some(connection), "failure");
+                }
+                Response::Error(ErrorCode::NoAuth)
+            }
+            Self::End(session) => match clients.end_session(session, Some(connection)).await {
+                Ok(()) => Response::Empty,
+                Err(EndError::NoSession) => Response::Error(ErrorCode::NoNode),
+                Err(EndError::NotServing(_) | EndError::Stalled) => {
+                    Response::Error(ErrorCode::OperationTimeout)
+                }
+            },
             Self::Ask(question) => match clients.insight.get().and_then(|answer| answer(question)) {
                 Some(answer) => Response::Data { data: Some(answer.await.into()), stat: Stat::default() },
                 None => Response::Error(ErrorCode::NoNode),

@@ -100,6 +100,13 @@ impl Audit {
         }
     }
 
+    /// Logs a request to end `session`. `by` is the client that has sent it, or `None` for the admin API.
+    pub(crate) fn end_session(&self, session: SessionId, by: Option<(Vec<Id>, IpAddr)>, result: &str) {
+        let who =
+            by.map_or("zkd".to_owned(), |(identities, ip)| format!("{}\tip={ip}", user(&identities, ip)));
+        self.put(|| format!("session=0x{:x}\tuser={who}\toperation=endSession\tresult={result}", session.0));
+    }
+
     /// Logs the nodes that a restore through this member has created or overwritten.
     pub fn restored(&self, batch: &RestoreBatch, result: &RestoreResult) {
         let mut put = self.until_refused();

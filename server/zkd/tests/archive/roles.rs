@@ -375,6 +375,7 @@ async fn call(client: &mut AdminClient<tonic::transport::Channel>, method: Metho
         Method::CloseConnections => {
             client.close_connections(api::CloseConnectionsRequest::default()).await.map(drop)
         }
+        Method::EndSession => client.end_session(api::EndSessionRequest::default()).await.map(drop),
         Method::Inspect => client.inspect(api::InspectRequest::default()).await.map(drop),
         Method::Follow => client.follow(api::FollowMessage::default()).await.map(drop),
         Method::HandBack => client.hand_back(api::HandBackRequest::default()).await.map(drop),

@@ -13,10 +13,8 @@ use crate::text::pluralize;
 
 /// Returns the event that reports the result, or `None` if there is no open request.
 pub async fn close_connections(ensemble: &Ensemble, observation: &Observation) -> Option<Event> {
-    let asked = ensemble.close_connections.as_ref().filter(|_| !ensemble.spec.suspend)?;
-    let ordinal = ensemble.names.pod_ordinal(&asked.pod)?;
-    observation.answers.get(&ordinal).filter(|answer| answer.close_ticket == asked.ticket)?;
-    let mut member = observation.members.get(&ordinal)?.clone();
+    let asked = ensemble.close_connections.as_ref()?;
+    let mut member = observation.member_with_ticket(ensemble, &asked.pod, asked.ticket)?;
     let request = CloseConnectionsRequest { expect_ticket: asked.ticket, count: asked.count };
     let call = member
         .change("CloseConnections", |mut client| async move { client.close_connections(request).await });

@@ -15,6 +15,7 @@ use super::{AFTER_STEP, Ensembles, OBSERVATION_AGE_MAX, Run};
 use crate::certificates::member_certificates::Progress;
 use crate::certificates::secrets;
 use crate::ensemble::act::balance::close_connections;
+use crate::ensemble::act::end_session::end_session;
 use crate::ensemble::act::passive::{apply_for_clients, apply_passive};
 use crate::ensemble::act::storage::{self, patch_claim_owners};
 use crate::ensemble::act::{
@@ -363,9 +364,9 @@ impl Run<'_> {
             self.ensembles.update_slots.release(&ensemble.uid);
         }
         self.ensembles.leadership.follow(ensemble, observation);
-        if let Some(event) = close_connections(ensemble, observation).await {
-            publish(&context.recorder, &self.object, vec![event]).await;
-        }
+        let events =
+            [close_connections(ensemble, observation).await, end_session(ensemble, observation).await];
+        publish(&context.recorder, &self.object, events.into_iter().flatten().collect()).await;
     }
 }
 

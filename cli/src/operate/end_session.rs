@@ -1,0 +1,168 @@
+//! `end-session`: shows a session, asks, and ends it. The members or Kubernetes check the right to do so.
+
+use std::io::{self, IsTerminal as _};
+use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use serde_json::json;
+use zke_admin::insight::{InsightQuery, SessionDetails, Summary, ZNODE_PREFIX};
+use zke_admin::v1::EndSessionRequest;
+use zke_api::request;
+use zke_wire::{ErrorCode, Request};
+
+use super::volumes::{REPORT, on_any};
+use super::{done, until, waiting_for_operator, withdrawing};
+use crate::common_args::{duration, session_id};
+use crate::exit::Exit;
+use crate::observe::session_details;
+use crate::output::{self, Format, counted};
+use crate::reach::Target;
+use crate::reach::cluster::Managed;
+use crate::reach::member::Member;
+use crate::reach::session::{Session, refused};
+use crate::reach::unmanaged::Unmanaged;
+use crate::reach::unmanaged::volumes::{SOCKET, Task, Use};
+
+const CAUTION: &str = "Ending the session deletes these nodes, so another client can take its locks at once.\n\
+    The holder may learn of it late, and act as if it still had them. If that can do harm, stop the holder first.";
+
+#[derive(Args)]
+pub struct EndSession {
+    /// The session, for example the OWNER in zke ls --long
+    #[arg(value_name = "ID", value_parser = session_id)]
+    session: u64,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// Only show what would be deleted
+    #[arg(long)]
+    dry_run: bool,
+    /// Show this many ephemeral nodes. JSON and YAML output is not limited
+    #[arg(long, value_name = "N", default_value_t = 30)]
+    limit: usize,
+    /// How long to wait for the operator. The request is withdrawn after a timeout
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration)]
+    timeout: Duration,
+}
+
+pub async fn run(target: &Target<'_>, asked: &EndSession, format: Format) -> Result<()> {
+    let (id, members) = (asked.session, able_members(target).await?);
+    let found = session_details::collect(target, &members, id).await?;
+    let (_, shown) = found.first().ok_or_else(|| {
+        Exit::NotFound.because(format!("session {id:#x} does not exist: see zke sessions --session {id:#x}"))
+    })?;
+    let (member, handle) = found.iter().find_map(|(member, one)| Some((*member, one.handle.clone()?))).ok_or_else(|| {
+        Exit::Denied.because(
+            "only an administrator can end a session: log in as the super user, or use --data-dir on the machine of a zkd",
+        )
+    })?;
+    output::note(&format!("{}\n{CAUTION}", session_details::text(target, shown, asked.limit)));
+    if !asked.dry_run {
+        asked.confirm()?;
+        asked.end(target, member, handle).await?;
+    }
+    let (verb, nodes) =
+        (if asked.dry_run { "would end" } else { "ended" }, counted(shown.ephemerals, "ephemeral node"));
+    let result =
+        json!({"session": shown.session, "ephemeralPaths": shown.ephemeral_paths, "dryRun": asked.dry_run});
+    done(format, result, &format!("{verb} session {id:#x} with {nodes}"))
+}
+
+async fn able_members<'a>(target: &'a Target<'_>) -> Result<Vec<(&'a Member, Summary)>> {
+    let mut members = target.reachable().await?;
+    members.retain(|(_, summary)| summary.serving);
+    if members.is_empty() {
+        return Err(Exit::Unavailable
+            .because("cannot end a session, because no member serves clients: see zke status"));
+    }
+    ensure!(
+        members.iter().any(|(_, summary)| summary.has_session_details),
+        "only zkd 0.5.0 and later can end a session: stop its client, and wait for its timeout"
+    );
+    Ok(members)
+}
+
+impl EndSession {
+    fn confirm(&self) -> Result<()> {
+        if self.yes {
+            return Ok(());
+        }
+        if !io::stdin().is_terminal() {
+            return Err(Exit::Usage.because("nothing was changed: confirm with --yes"));
+        }
+        output::note("End this session? [y/N]");
+        let answer =
+            io::stdin().lines().next().transpose().context("cannot read the answer")?.unwrap_or_default();
+        ensure!(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()), "nothing was changed");
+        Ok(())
+    }
+
+    async fn end(&self, target: &Target<'_>, member: &Member, handle: String) -> Result<()> {
+        if member.has_socket() {
+            return member
+                .admin(async |admin| admin.end_session(EndSessionRequest { handle }).await)
+                .await
+                .map(drop);
+        }
+        let answer = target
+            .ask_as_super_user::<Option<SessionDetails>>(member, InsightQuery::Session(self.session))
+            .await?;
+        match (answer, &target.managed, &target.unmanaged) {
+            (None, Some(managed), _) => {
+                let work = self.by_operator(target, managed, member);
+                withdrawing(Some(managed), request::EndSession::ANNOTATION, work).await
+            }
+            (None, _, Some(ensemble)) => by_pod(ensemble, member, &handle).await,
+            _ => self.as_super_user(target, member).await,
+        }
+    }
+
+    async fn as_super_user(&self, target: &Target<'_>, member: &Member) -> Result<()> {
+        let path = format!("{ZNODE_PREFIX}{}", InsightQuery::Session(self.session));
+        let mut session = Session::open_at(target, [member]).await?;
+        let answer = session.call(Request::Delete { path, version: -1 }).await;
+        session.close().await;
+        answer?.map(drop).map_err(|code| match code {
+            ErrorCode::OperationTimeout => Exit::Unavailable
+                .because("the session has not ended yet, because writes are stalled: see zke status"),
+            code => refused("end the session", code),
+        })
+    }
+
+    async fn by_operator(&self, target: &Target<'_>, managed: &Managed, member: &Member) -> Result<()> {
+        let mut ticket = 0;
+        let poll = async || {
+            let summary = member.summary().await?;
+            if !summary.serving {
+                return Ok(Continue(format!("waiting until {} serves clients", member.name)));
+            }
+            let Some(details) = target.session(member, &summary, self.session).await? else {
+                return Ok(Break(()));
+            };
+            // A failed attempt uses up the ticket, and a restart of the member also the handle.
+            if let Some(handle) = details.handle.filter(|_| ticket != summary.close_ticket) {
+                let request =
+                    request::EndSession { pod: member.name.clone(), handle, ticket: summary.close_ticket };
+                managed.annotate(request::EndSession::ANNOTATION, Some(&request.to_string())).await?;
+                ticket = request.ticket;
+            }
+            waiting_for_operator()
+        };
+        until(&output::progress("ending the session", None), self.timeout, poll).await
+    }
+}
+
+/// Uses the admin socket from a temporary pod, as a backup does.
+async fn by_pod(ensemble: &Unmanaged, member: &Member, handle: &str) -> Result<()> {
+    let mut volumes = ensemble
+        .volumes()
+        .await
+        .context("cannot reach the admin socket (log in as the super user instead)")?;
+    volumes.retain(|volume| volume.member == member.name);
+    ensure!(!volumes.is_empty(), "{} has no claim: log in as the super user", member.name);
+    let arguments = ["end-session", handle, REPORT, "--socket", SOCKET].map(str::to_owned).into();
+    let task = Task { name: "zke-end-session", arguments, uses: Use::Socket, archives: None };
+    on_any(ensemble, volumes, &task, "ending the session").await.map(drop)
+}
