@@ -12,6 +12,7 @@ mod document;
 mod history;
 mod quota;
 mod read;
+mod rm;
 mod saved;
 mod sequence;
 mod source;
@@ -57,7 +58,7 @@ pub enum Command {
     Set(write::Set),
     /// Delete a znode
     #[command(alias = "delete")]
-    Rm(write::Rm),
+    Rm(rm::Rm),
     /// Copy a znode, or a subtree with -r, with its ACLs and without ephemeral nodes
     #[command(alias = "copy")]
     Cp(transfer::Cp),

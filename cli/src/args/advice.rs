@@ -38,7 +38,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("transfer", &["export", "import", "cp"]),
     ("trial", &["import", "cp"]),
     ("until", &["restore"]),
-    ("write", &["set", "rm"]),
+    ("write", &["set"]),
 ];
 /// In these files, a string that begins with an option is an argument of `zkd`.
 const STARTING_PODS: &[&str] = &["by_pod", "end_session", "hand_back", "volumes"];
@@ -69,7 +69,7 @@ fn messages_name_only_commands_and_options_that_exist() {
 fn an_option_of_another_command_counts_as_unknown() {
     let code = "\"use --recursive or --hosts\"\n\"run zke sessions --ended, zke repair or zke quota show\"";
     assert_eq!(unknown_names("session", code), ["--recursive", "repair", "show"]);
-    assert_eq!(unknown_names("write", code), ["repair", "show"]);
+    assert_eq!(unknown_names("rm", code), ["repair", "show"]);
 }
 
 fn unknown_names(stem: &str, code: &str) -> Vec<String> {
