@@ -56,7 +56,7 @@ pub enum Command {
     Create(create::Create),
     /// Write the data of a znode, and create it if it is missing
     Set(write::Set),
-    /// Delete a znode
+    /// Delete a znode, a subtree, or its old children
     #[command(alias = "delete")]
     Rm(rm::Rm),
     /// Copy a znode, or a subtree with -r, with its ACLs and without ephemeral nodes

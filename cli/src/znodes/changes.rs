@@ -1,6 +1,7 @@
 //! Changes to many znodes. All of them are checked before the first one is made, and a dry run makes the same checks.
 //!
-//! The changes are not atomic: a lost connection or another client can still stop them halfway.
+//! The changes are not atomic: a lost connection or another client can still stop them halfway. A node that
+//! has got a new child does not stop the other deletes.
 
 mod hard_limits;
 pub mod trial;
@@ -10,7 +11,6 @@ use bytes::Bytes;
 use zke_wire::{Acl, ErrorCode, Request};
 
 use super::write::{ANY_VERSION, create, delete, limits_readers, replace_data, set_acl, set_data};
-use crate::exit::Exit;
 use crate::output;
 use crate::reach::Target;
 use crate::reach::session::{BATCH, Session, refused, request_bytes};
@@ -60,19 +60,19 @@ impl Run {
     }
 
     /// Checks the changes, and makes them unless this is a dry run. Creates must be sorted with parents first, and
-    /// deletes with children first.
-    pub async fn make(
+    /// deletes with children first. Returns the paths that were not deleted, because they have new descendants.
+    pub async fn make<'a>(
         self,
         target: &Target<'_>,
         session: &mut Session,
-        mut changes: Vec<Change<'_>>,
-    ) -> Result<()> {
+        mut changes: Vec<Change<'a>>,
+    ) -> Result<Vec<&'a str>> {
         changes.sort_by_key(Change::phase);
         self.check(target, session, &changes).await.context("nothing was changed")?;
-        if self == Self::Real {
-            apply(session, &changes).await.context("the change may be incomplete")?;
+        match self {
+            Self::Dry => Ok(Vec::new()),
+            Self::Real => apply(session, &changes).await.context("the change may be incomplete"),
         }
-        Ok(())
     }
 
     async fn check(self, target: &Target<'_>, session: &mut Session, changes: &[Change<'_>]) -> Result<()> {
@@ -123,17 +123,14 @@ impl Change<'_> {
             (_, None)
             | (Action::CreateParent, Some(ErrorCode::NodeExists))
             | (Action::Delete | Action::SetAcl(_), Some(ErrorCode::NoNode)) => Ok(()),
-            (Action::Delete, Some(ErrorCode::NotEmpty)) => Err(Exit::Conflict.because(format!(
-                "cannot {}: a client has created a child meanwhile, so it is still in use (NotEmpty)",
-                self.what()
-            ))),
             (_, Some(code)) => Err(refused(&self.what(), code)),
         }
     }
 }
 
 /// Sends the changes in order. Stops after the first batch with an error.
-async fn apply(session: &mut Session, changes: &[Change<'_>]) -> Result<()> {
+async fn apply<'a>(session: &mut Session, changes: &[Change<'a>]) -> Result<Vec<&'a str>> {
+    let mut left = Vec::new();
     let bar = output::progress("changing", Some(changes.len()));
     let runs =
         changes.chunk_by(|one, next| one.phase() == next.phase() && one.phase() != Phase::RestrictedData);
@@ -144,8 +141,13 @@ async fn apply(session: &mut Session, changes: &[Change<'_>]) -> Result<()> {
             }
             _ => session.batch(batch.iter().map(Change::request)).await?,
         };
-        batch.iter().zip(answers).try_for_each(|(change, answer)| change.judge(answer.err()))?;
+        for (change, answer) in batch.iter().zip(answers) {
+            match answer.err() {
+                Some(ErrorCode::NotEmpty) => left.push(change.path),
+                error => change.judge(error)?,
+            }
+        }
         bar.inc(batch.len() as u64);
     }
-    Ok(())
+    Ok(left)
 }

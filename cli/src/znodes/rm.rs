@@ -1,19 +1,30 @@
-//! `rm`.
+//! `rm`. It deletes only nodes that it has listed, so it ends even while clients create others.
+
+mod children;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use serde_json::json;
+use jiff::Timestamp;
+use serde::Serialize;
 use zke_wire::ErrorCode;
+use zke_wire::path::parent;
 
 use super::changes::trial::{refusal, rolled_back};
 use super::changes::{Action, Change, Run};
-use super::walk::{expect_visible, walk};
+use super::walk::{VisitedNode, expect_visible, walk};
 use super::write::{ANY_VERSION, delete};
 use super::{SYSTEM, in_session, path_to_change};
+use crate::common_args::duration;
 use crate::exit::Exit;
-use crate::output::{Format, counted};
+use crate::output::{self, Format, PLAIN, counted, paint};
 use crate::reach::Target;
 use crate::reach::session::{Session, refused};
+
+/// The number of paths of each list in the text. JSON has all.
+const SHOWN_MAX: usize = 20;
 
 #[derive(Args)]
 pub struct Rm {
@@ -23,6 +34,12 @@ pub struct Rm {
     /// Also delete all descendants of the znode
     #[arg(short, short_alias = 'R', long)]
     recursive: bool,
+    /// Keep the znode, and delete its children. A child stays with its subtree if that has an ephemeral node
+    #[arg(long, requires = "recursive")]
+    children: bool,
+    /// Like --children, and a child also stays if a node in its subtree was created or written within this time, such as 7d
+    #[arg(long, value_name = "AGE", value_parser = duration, requires = "recursive")]
+    older_than: Option<Duration>,
     /// Succeed if the znode does not exist
     #[arg(short, long)]
     force: bool,
@@ -32,6 +49,20 @@ pub struct Rm {
     /// Only check and count the znodes
     #[arg(long)]
     dry_run: bool,
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Outcome {
+    deleted: usize,
+    dry_run: bool,
+    /// The children that a dry run has chosen.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    children: Vec<String>,
+    /// The number of children that stay on purpose.
+    spared: usize,
+    /// The znodes that stay, with their ancestors, because clients have changed them meanwhile.
+    left: Vec<String>,
 }
 
 impl Rm {
@@ -44,25 +75,90 @@ impl Rm {
         }
         // Ignore `NotFound` only inside the session, because a missing login Secret has the same exit code.
         let delete = async |session: &mut Session| match self.delete(target, session).await {
-            Err(error) if self.force && Exit::of(&error) == Exit::NotFound => Ok(0),
+            Err(error) if Exit::of(&error) == Exit::NotFound => {
+                if self.path.contains(['*', '?']) {
+                    output::warn("a path is not a pattern: to empty a znode, use zke rm -r --children");
+                }
+                if self.force { Ok(Outcome::default()) } else { Err(error) }
+            }
             deleted => deleted,
         };
-        let deleted = in_session(target, delete).await?;
-        let verb = if self.dry_run { "would delete" } else { "deleted" };
-        format.print(&json!({"deleted": deleted, "dryRun": self.dry_run}), || {
-            format!("{verb} {}\n", counted(deleted, "znode"))
-        })
+        let outcome = Outcome { dry_run: self.dry_run, ..in_session(target, delete).await? };
+        format.print(&outcome, || self.text(&outcome))?;
+        let Some(first) = outcome.left.first() else { return Ok(()) };
+        Err(Exit::Conflict.because(format!(
+            "cannot delete {first}, because a client still uses it: stop that client, and repeat the command (NotEmpty)"
+        )))
     }
 
-    async fn delete(&self, target: &Target<'_>, session: &mut Session) -> Result<usize> {
+    fn text(&self, Outcome { deleted, children, spared, left, .. }: &Outcome) -> String {
+        let list = |label: &str, paths: &[String]| -> String {
+            let more = (paths.len() > SHOWN_MAX).then(|| format!("{} more", paths.len() - SHOWN_MAX));
+            paths
+                .iter()
+                .take(SHOWN_MAX)
+                .chain(&more)
+                .map(|path| paint(PLAIN, &format!("{label} {path}")) + "\n")
+                .collect()
+        };
+        let (verb, kinds) = (
+            if self.dry_run { "would delete" } else { "deleted" },
+            if self.older_than.is_some() { "newer or ephemeral" } else { "ephemeral" },
+        );
+        let spared = match spared {
+            0 => String::new(),
+            _ => format!("; spared {} with {kinds} nodes", counted(spared, "subtree")),
+        };
+        format!(
+            "{}{verb} {}{spared}\n{}",
+            list(verb, children),
+            counted(deleted, "znode"),
+            list("left", left)
+        )
+    }
+
+    async fn delete(&self, target: &Target<'_>, session: &mut Session) -> Result<Outcome> {
         if !self.recursive {
-            return self.delete_one(session).await.map(|()| 1);
+            return self.delete_one(session).await.map(|()| Outcome { deleted: 1, ..Outcome::default() });
         }
+        let begun_ms = Timestamp::now().as_millisecond();
         let found = walk(session, &self.path, usize::MAX).await?;
         expect_visible(&found).context("nothing was deleted")?;
-        let changes = found.iter().rev().map(|node| Change { path: &node.path, action: Action::Delete });
-        Run::dry_if(self.dry_run).make(target, session, changes.collect()).await?;
-        Ok(found.len())
+        if self.children || self.older_than.is_some() {
+            let until_ms =
+                |age: Duration| begun_ms.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));
+            return self
+                .delete_children(target, session, &found, self.older_than.map_or(i64::MAX, until_ms))
+                .await;
+        }
+        let left = Run::dry_if(self.dry_run).make(target, session, deletes(found.iter())).await?;
+        let ancestors: BTreeSet<_> = left.iter().filter_map(|path| parent(path)).collect();
+        let deepest =
+            left.iter().rev().filter(|path| !ancestors.contains(*path)).map(|path| (*path).to_owned());
+        Ok(Outcome { deleted: found.len() - left.len(), left: deepest.collect(), ..Outcome::default() })
+    }
+
+    async fn delete_children(
+        &self,
+        target: &Target<'_>,
+        session: &mut Session,
+        found: &[VisitedNode],
+        until_ms: i64,
+    ) -> Result<Outcome> {
+        let (chosen, spared) = children::select(found, until_ms);
+        let (nodes, outcome) =
+            (chosen.iter().copied().flatten(), Outcome { spared: spared.len(), ..Outcome::default() });
+        Run::Dry.make(target, session, deletes(nodes.clone())).await?;
+        if self.dry_run {
+            let children = chosen.iter().map(|subtree| subtree[0].path.clone()).collect();
+            return Ok(Outcome { deleted: nodes.count(), children, ..outcome });
+        }
+        let done =
+            children::delete_unchanged(session, &chosen).await.context("the change may be incomplete")?;
+        Ok(match self.older_than {
+            Some(_) => Outcome { deleted: done.nodes, spared: spared.len() + done.changed.len(), ..outcome },
+            None => Outcome { deleted: done.nodes, left: done.changed, ..outcome },
+        })
     }
 
     async fn delete_one(&self, session: &mut Session) -> Result<()> {
@@ -81,4 +177,9 @@ impl Rm {
             Some(code) => Err(refused(&what, code)),
         }
     }
+}
+
+/// Returns the deletes for the nodes of a walk, children first.
+fn deletes<'a>(nodes: impl DoubleEndedIterator<Item = &'a VisitedNode>) -> Vec<Change<'a>> {
+    nodes.rev().map(|node| Change { path: &node.path, action: Action::Delete }).collect()
 }
