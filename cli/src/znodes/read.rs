@@ -12,7 +12,7 @@ use super::document::{Node, acl_text};
 use super::saved::Part;
 use super::source::Source;
 use super::walk::{VisitedNode, not_listed, walk, warn_of_hidden};
-use super::{path, wrong_answer};
+use super::{path, sequence, wrong_answer};
 use crate::output::{self, Format, PLAIN, bytes, cell, paint, table};
 use crate::reach::ConnectOptions;
 use crate::reach::session::refused;
@@ -28,6 +28,9 @@ pub struct Ls {
     /// List the paths of all descendants of the znode
     #[arg(short = 'R', short_alias = 'r', long)]
     recursive: bool,
+    /// The order of the children
+    #[arg(long, default_value = "name", conflicts_with = "recursive")]
+    sort: Order,
     #[command(flatten)]
     source: Source,
 }
@@ -63,6 +66,13 @@ pub struct Du {
     sort: Measure,
     #[command(flatten)]
     tree: Tree,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Order {
+    Name,
+    /// By the number at the end of the name, so that the holder of a lock comes first. Other names come last
+    Sequence,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -118,13 +128,15 @@ impl Ls {
                 return wrong_answer();
             };
             children.sort_unstable();
+            children.sort_by_key(|name| self.sort.rank(name));
             return lines(&children);
         }
         let found = list(place, &self.source, &self.path, (!self.recursive).then_some(1)).await?;
         if !self.long {
             return lines(&found.into_iter().skip(1).map(|node| node.path).collect::<Vec<_>>());
         }
-        let nodes: Vec<_> = found.iter().skip(1).map(describe).collect();
+        let mut nodes: Vec<_> = found.iter().skip(1).map(describe).collect();
+        nodes.sort_by_key(|node| self.sort.rank(node.path));
         let row = |NodeWithStat { path, stat, .. }: &NodeWithStat<'_>| {
             let of = |field: fn(&Fields) -> String| cell(stat.as_ref().map(field));
             let cells = [
@@ -138,6 +150,13 @@ impl Ls {
         };
         format
             .print(&nodes, || table(["NAME", "BYTES", "CHILDREN", "CHANGED", "OWNER"], nodes.iter().map(row)))
+    }
+}
+
+impl Order {
+    /// Returns the key for a stable sort of names that are already in alphabetical order.
+    fn rank(self, name: &str) -> u32 {
+        sequence::number(name).filter(|_| self == Self::Sequence).unwrap_or(u32::MAX)
     }
 }
 

@@ -88,7 +88,7 @@ fn by_parent<'a>(
     parents
 }
 
-fn number(path: &str) -> Option<u32> {
+pub fn number(path: &str) -> Option<u32> {
     path.get(path.len().checked_sub(DIGITS)?..)?.parse().ok()
 }
 
