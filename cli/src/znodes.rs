@@ -5,6 +5,7 @@
 //! expire.
 
 mod acl;
+mod acl_mistakes;
 mod changes;
 mod create;
 mod diff;

@@ -19,7 +19,7 @@ use super::saved::Part;
 use super::source::{Readable, Source};
 use super::walk::{read_each, tree_order, walk};
 use super::write::missing_parents;
-use super::{SYSTEM, below, in_session, input, path, path_to_change, sequence};
+use super::{SYSTEM, acl_mistakes, below, in_session, input, path, path_to_change, sequence};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
 use crate::reach::session::{BATCH, Session};
@@ -141,6 +141,7 @@ impl Import {
         let document = Document::parse(&input(&self.file)?);
         let document = document.with_context(|| format!("cannot import {}", self.file.display()))?;
         let wanted = self.rules.plan(&document, self.to.as_ref().unwrap_or(&document.root))?;
+        acl_mistakes::warn(wanted.iter().map(|node| (node.path.as_str(), node.acl.as_slice())));
         let counts =
             in_session(target, async |session| self.rules.write(target, session, &wanted).await).await?;
         self.rules.print(counts, format)
