@@ -6,8 +6,9 @@ use base64::prelude::BASE64_STANDARD;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::json;
-use zke_wire::{Acl, ErrorCode, Request, Response};
+use zke_wire::{Acl, ErrorCode, Request, Response, perms};
 
+use super::changes::trial::UNREACHED_VERSION;
 use super::changes::{Action, Change, Run};
 use super::document::{acl_text, parse_acl};
 use super::walk::{expect_visible, walk, warn_of_hidden};
@@ -80,7 +81,12 @@ impl Command {
                 format.print(&nodes, || table(["PATH", "VERSION", "ACL"], nodes.iter().map(row)))
             }
             Self::Set(asked) => {
-                let changed = in_session(target, async |session| asked.write(target, session).await).await?;
+                let write = async |session: &mut Session| {
+                    let changed = asked.write(target, session).await?;
+                    asked.warn_of_lock_out(session).await;
+                    Ok(changed)
+                };
+                let changed = in_session(target, write).await?;
                 let verb = if asked.dry_run { "would set" } else { "set" };
                 format.print(&json!({"changed": changed, "dryRun": asked.dry_run}), || {
                     format!("{verb} the ACL of {}\n", counted(changed, "znode"))
@@ -137,6 +143,29 @@ impl Set {
         let changes = paths.iter().rev().map(|path| Change { path, action: Action::SetAcl(&acl) });
         Run::dry_if(self.dry_run).make(target, session, changes.collect()).await?;
         Ok(paths.len())
+    }
+
+    /// Warns if the new ACL does not let the caller change it again. Only the server can match a login with an entry, so a
+    /// dry run warns only if no entry can match.
+    async fn warn_of_lock_out(&self, session: &mut Session) {
+        let (path, acl) = (&self.path, Entries::joined(&self.acl));
+        let admins = || {
+            acl.iter().filter(|entry| entry.perms & perms::ADMIN != 0).map(|entry| entry.id.scheme.as_str())
+        };
+        let is_locked_out = if admins().any(|scheme| ["world", "auth"].contains(&scheme)) {
+            false
+        } else if self.dry_run {
+            !admins().any(|scheme| session.is_logged_in || scheme == "ip")
+        } else {
+            let trial = Request::SetAcl { path: path.clone(), acl: acl.clone(), version: UNREACHED_VERSION };
+            matches!(session.call(trial).await, Ok(Err(ErrorCode::NoAuth)))
+        };
+        if is_locked_out {
+            let others = if admins().next().is_some() { "the users with that right and " } else { "" };
+            output::warn(&format!(
+                "this ACL does not give you the right a on {path}: only {others}the super user can change it again"
+            ));
+        }
     }
 
     async fn subtree(&self, session: &mut Session) -> Result<Vec<String>> {

@@ -18,7 +18,7 @@ use crate::znodes::write::{ANY_VERSION, create, delete, grants_write_first, set_
 use crate::znodes::{SYSTEM, below};
 
 /// The version that an ACL would have after 2^32 - 2 changes. The server compares it after all other checks.
-const UNREACHED_VERSION: i32 = -2;
+pub const UNREACHED_VERSION: i32 = -2;
 
 pub(super) struct Trials<'a> {
     pub changes: &'a [Change<'a>],
