@@ -1,5 +1,6 @@
 //! The commands and their help texts. The arguments of each command are defined in its module.
 
+use clap::error::{ContextKind, ContextValue};
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
@@ -41,7 +42,8 @@ impl CommandLine {
     /// Parses the arguments, and notes which options were typed.
     pub fn of_process() -> Self {
         let mut definition = Self::command();
-        let matches = definition.get_matches_mut();
+        let matches = definition.try_get_matches_from_mut(std::env::args_os());
+        let matches = matches.unwrap_or_else(|error| with_counterpart(error).exit());
         let mut line = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         if let Some((name, matches)) = matches.subcommand() {
             let options = definition.find_subcommand(name).into_iter().flat_map(clap::Command::get_arguments);
@@ -60,6 +62,25 @@ impl CommandLine {
         }
         line
     }
+}
+
+/// Suggests the counterpart of a command of `zkCli.sh`, instead of a command with a similar name.
+fn with_counterpart(mut error: clap::Error) -> clap::Error {
+    let typed = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string).unwrap_or_default();
+    let counterpart = match typed.to_lowercase().as_str() {
+        "getacl" => "zke acl get",
+        "setacl" => "zke acl set",
+        "deleteall" | "rmr" => "zke rm --recursive",
+        "setquota" => "zke quota set",
+        "listquota" => "zke quota list",
+        "delquota" => "zke quota delete",
+        "addwatch" => "zke watch",
+        "getephemerals" => "zke sessions --session",
+        "getallchildrennumber" => "zke du --count-only",
+        _ => return error,
+    };
+    error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(counterpart.to_owned()));
+    error
 }
 
 #[derive(Subcommand)]
@@ -138,6 +159,12 @@ mod advice;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_of_zookeepers_shell_leads_to_its_counterpart() {
+        let error = CommandLine::command().try_get_matches_from(["zke", "getAcl", "/"]).unwrap_err();
+        assert!(with_counterpart(error).to_string().contains("'zke acl get'"));
+    }
 
     #[test]
     fn the_arguments_are_consistent_and_each_command_is_in_the_docs() {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
+use zke_api::Quantity;
 use zke_backups::Moment;
 use zke_wire::Zxid;
 
@@ -19,6 +20,14 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
     let parsed = text.parse::<SignedDuration>().or_else(|_| with_days());
     let parsed = parsed.ok().and_then(|duration| duration.try_into().ok());
     parsed.ok_or("write a number and a unit, for example 500ms, 30s, 10m, 2h or 1d12h")
+}
+
+/// Parses a number of bytes, with the units of Kubernetes.
+pub fn size(text: &str) -> Result<i64, &'static str> {
+    // In Kubernetes, 10m is a hundredth of a byte.
+    let text = Some(text.trim_end_matches('B')).filter(|text| !text.ends_with(['m', 'u', 'n']));
+    let bytes = text.and_then(|text| Quantity(text.to_owned()).as_u64()?.try_into().ok());
+    bytes.ok_or("write a number of bytes, for example 500000, 64Ki, 10Mi or 1G")
 }
 
 /// Parses a session id. Java logs ids in hex, and kazoo as decimal numbers.
@@ -57,6 +66,12 @@ pub fn since(text: &str) -> Result<Moment, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_size_may_have_a_unit() {
+        let sizes = ["0", "10Mi", "2kB", "10m", "-1"].map(|text| size(text).ok());
+        assert_eq!(sizes, [Some(0), Some(10 << 20), Some(2_000), None, None]);
+    }
 
     #[test]
     fn a_relative_moment_becomes_a_fixed_one() {

@@ -25,7 +25,7 @@ use zke_api::{ExtraMetadata, NAME_LABEL, ZkEnsemble, ZkEnsembleStatus};
 use zke_net::file_name::shown;
 
 use super::{ConnectOptions, credential_plugin, proxy, within};
-use crate::exit::Exit;
+use crate::exit::{Exit, sentence};
 
 pub const FIELD_MANAGER: &str = "zke";
 /// The number of lines from the end of a log that a report contains.
@@ -71,7 +71,7 @@ impl Cluster {
     /// Reads the ZkEnsemble with this name, or the only one.
     pub async fn find(&self, name: Option<&str>) -> Result<Managed> {
         let object = match name {
-            Some(name) => self.get::<ZkEnsemble>(name).await?,
+            Some(name) => self.get_or_suggest::<ZkEnsemble>(name).await?,
             None => self.only_ensemble().await?,
         };
         let status: Option<_> =
@@ -105,6 +105,21 @@ impl Cluster {
     pub async fn get<K: Kind>(&self, name: &str) -> Result<Value> {
         let what = format!("read {} {name}", K::kind(&()));
         Ok(to_value(self.call(&what, self.api::<K>().get(name)).await?)?)
+    }
+
+    /// Like [`Self::get`], for a name that a person has typed. If it does not exist, the error lists those that do.
+    pub async fn get_or_suggest<K: Kind>(&self, name: &str) -> Result<Value> {
+        let error = match self.get::<K>(name).await {
+            Err(error) if Exit::of(&error) == Exit::NotFound => error,
+            found => return found,
+        };
+        let all = self.list::<K>("").await.unwrap_or_default();
+        let names = all.iter().map(name_of).collect::<Vec<_>>().join(", ");
+        Err(if all.is_empty() {
+            error
+        } else {
+            Exit::NotFound.because(format!("{}. The namespace has {names}", sentence(&error)))
+        })
     }
 
     pub async fn list<K: Kind>(&self, labels: &str) -> Result<Vec<Value>> {

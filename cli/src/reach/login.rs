@@ -178,7 +178,7 @@ impl Tls {
 
 /// Reads the Secret of a ZkUser of this ensemble. The members receive its password, so any other Secret is refused.
 async fn secret_of_user(managed: &Managed, name: &str) -> Result<Value> {
-    let user = managed.cluster.get::<ZkUser>(name).await?;
+    let user = managed.cluster.get_or_suggest::<ZkUser>(name).await?;
     let ensemble = user["spec"]["ensembleRef"]["name"].as_str().unwrap_or_default();
     if ensemble != managed.name {
         return Err(Exit::Usage.because(format!(

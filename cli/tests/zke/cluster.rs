@@ -68,7 +68,10 @@ fn zke_logs_in_to_a_secure_ensemble() -> Result<()> {
     let shell = shell_of_a_person(&scenario)?;
     shell.eventually("zke --zk-user app set /own private --acl auth::cdrwa", &["/own"])?;
     shell.eventually("zke --super get /own", &["private"])?;
-    shell.expect("zke --zk-user nobody rm -f /own", &["ZkUser nobody", "[exit 3]"])?;
+    shell.expect(
+        "zke --zk-user nobody rm -f /own",
+        &["ZkUser nobody", "The namespace has admin, app", "[exit 3]"],
+    )?;
     shell.expect("zke ls", &["requires a valid login", "--zk-user", "[exit 4]"])?;
     shell.eventually("zke sessions --ended", &["credentials were missing or wrong"])?;
     for (name, ensemble, refusal) in [

@@ -9,6 +9,8 @@ use crate::output::{BAD, DOUBTFUL, GOOD, PLAIN, age, bytes, cell, counted, paint
 
 /// The number of changes of the leader in the text: enough to see that they repeat.
 const CHANGES_SHOWN: usize = 3;
+const REBUILD_MEANING: &str =
+    "(a rebuild creates the ensemble again from its backups, after all volumes are lost)";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -180,6 +182,7 @@ impl Overview {
             (PLAIN, "Sessions", self.sessions.map(|count| count.to_string())),
             (PLAIN, "Backup", self.last_backup.clone()),
             (rebuild, "Rebuild", self.rebuild.clone()),
+            (PLAIN, "", self.rebuild.as_ref().map(|_| REBUILD_MEANING.to_owned())),
         ];
         for (place, change) in self.leader_changes.iter().take(CHANGES_SHOWN).enumerate() {
             let text = format!("{} {change}", time(change.time_ms.cast_signed()));

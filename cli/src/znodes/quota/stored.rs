@@ -7,6 +7,7 @@ use clap::{Args, value_parser};
 use serde::Serialize;
 use zke_wire::{ErrorCode, Request, Response};
 
+use crate::common_args::size;
 use crate::reach::session::{Answer, BATCH, Session, refused};
 use crate::znodes::walk::{expect_visible, walk};
 use crate::znodes::wrong_answer;
@@ -28,14 +29,14 @@ pub struct Limits {
     /// The soft limit for the number of znodes, including the root. Beyond it, the servers log a warning
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
     pub count: Option<i64>,
-    /// The soft limit for the bytes of data
-    #[arg(short, long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
+    /// The soft limit for the bytes of data, such as 500000 or 10Mi
+    #[arg(short, long, value_name = "N", value_parser = size)]
     pub bytes: Option<i64>,
     /// The hard limit for the number of znodes. Beyond it, servers with enforceQuota=true refuse writes
     #[arg(short = 'N', long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
     pub hard_count: Option<i64>,
-    /// The hard limit for the bytes of data
-    #[arg(short = 'B', long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
+    /// The hard limit for the bytes of data, such as 500000 or 10Mi
+    #[arg(short = 'B', long, value_name = "N", value_parser = size)]
     pub hard_bytes: Option<i64>,
 }
 
