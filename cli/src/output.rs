@@ -13,6 +13,7 @@ use clap::ValueEnum;
 use clap::builder::styling::{AnsiColor, Style};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
+use unicode_width::UnicodeWidthStr as _;
 
 pub const PLAIN: Style = Style::new();
 pub const BOLD: Style = Style::new().bold();
@@ -129,19 +130,20 @@ pub fn table<const N: usize>(
     head: [&str; N],
     rows: impl IntoIterator<Item = (Style, [String; N])>,
 ) -> String {
-    let mut rows: Vec<_> = rows.into_iter().collect();
+    let mut rows: Vec<_> =
+        rows.into_iter().map(|(style, row)| (style, row.map(|text| printable(&text, "")))).collect();
     if rows.is_empty() {
         return String::new();
     }
     let columns: Vec<_> =
         (0..N).filter(|column| rows.iter().any(|(_, row)| !row[*column].is_empty())).collect();
     rows.insert(0, (BOLD, head.map(str::to_owned)));
-    let width = |column: usize| rows.iter().map(|(_, row)| row[column].chars().count()).max().unwrap_or(0);
+    let width = |column: usize| rows.iter().map(|(_, row)| row[column].width()).max().unwrap_or(0);
     let widths: [usize; N] = std::array::from_fn(width);
     let line = |(style, row): &(Style, [String; N])| {
         let cell = |&column: &usize| {
             let text = if row[column].is_empty() { "-" } else { &row[column] };
-            text.to_owned() + &" ".repeat(widths[column] + 2 - text.chars().count())
+            text.to_owned() + &" ".repeat(widths[column] + 2 - text.width())
         };
         paint(*style, columns.iter().map(cell).collect::<String>().trim_end_matches(' ')) + "\n"
     };
@@ -211,6 +213,12 @@ mod tests {
     fn a_table_has_no_empty_column_and_no_control_character() {
         let rows = [["long", "", "\x1b[2J\n"], ["", "", "x"]].map(|row| (PLAIN, row.map(str::to_owned)));
         assert_eq!(table(["A", "B", "C"], rows), "A     C\nlong  \\u{1b}[2J\\n\n-     x\n");
+    }
+
+    #[test]
+    fn wide_and_escaped_names_do_not_shift_a_column() {
+        let rows = [["名前", "1"], ["a\n", "2"]].map(|row| (PLAIN, row.map(str::to_owned)));
+        assert_eq!(table(["A", "B"], rows), "A     B\n名前  1\na\\n   2\n");
     }
 
     #[test]

@@ -37,9 +37,14 @@ pub fn child_path(parent: &str, name: &str) -> String {
     [parent.trim_end_matches('/'), "/", name].concat()
 }
 
+/// A name for display. Characters that reorder text are escaped, because one name could otherwise look like another.
 pub fn short(text: &str) -> String {
     let (shown, rest) = text.split_at(text.floor_char_boundary(SHOWN_MAX_BYTES));
-    [shown, if rest.is_empty() { "" } else { "…" }].concat()
+    let escape = |character: char| match character {
+        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => character.escape_unicode().to_string(),
+        _ => character.to_string(),
+    };
+    shown.chars().chain((!rest.is_empty()).then_some('…')).map(escape).collect()
 }
 
 /// A count with separators, such as 300,000.
@@ -97,5 +102,6 @@ mod tests {
         let fields = [("q", ""), ("path", "/a b&#+/ü"), ("page", "2")];
         assert_eq!(url("tree", &fields), "/console/tree?path=/a%20b%26%23%2B/%C3%BC&page=2");
         assert!(short(&format!("a{}", "ü".repeat(500))).ends_with("ü…"));
+        assert_eq!(short("a\u{202e}b"), "a\\u{202e}b");
     }
 }
