@@ -1,5 +1,7 @@
 //! `console`: forwards a local port to the HTTP port of a member, and opens the browser.
 
+mod login_link;
+
 use std::env;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
@@ -8,8 +10,10 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use serde_json::json;
-use tokio::net::TcpListener;
+use tokio::io::{self, AsyncWriteExt as _, DuplexStream};
+use tokio::net::{TcpListener, TcpStream};
 
+use self::login_link::LoginLink;
 use crate::common_args::EnsembleName;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
@@ -46,7 +50,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
         let host = member.name.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
         if member.has_socket() || host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         {
-            return asked.open(port, format);
+            return asked.open(url(port), format);
         }
         return Err(Exit::Usage.because(format!(
             "the console answers only on its own machine: run ssh -L {port}:localhost:{port} {host}, and open {}", url(port)
@@ -57,14 +61,19 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, asked.port.unwrap_or(0))).await;
     let listener = listener.context("cannot listen: choose another --port")?;
-    asked.open(listener.local_addr()?.port(), format)?;
+    let (port, login) = (listener.local_addr()?.port(), &target.place.login);
+    let user = login.user(target.managed.as_ref()).await;
+    let user = user.inspect_err(|error| output::warn(&format!("log in on the page: {}", sentence(error))));
+    let scheme = if login.sasl { "sasl" } else { "digest" };
+    let link = user.ok().flatten().map(|(name, password)| LoginLink::new(port, scheme, &name, &password));
+    asked.open(url(port) + link.as_ref().map_or("", |link| &link.query), format)?;
     output::note(&format!("forwarding to {}; press Ctrl-C to stop", member.name));
     // Each connection is forwarded separately, so the address still works after the pod has restarted.
     let accepted = stream::poll_fn(|context| listener.poll_accept(context).map(Result::ok));
-    let forward = accepted.for_each_concurrent(CONNECTIONS_MAX, async |(mut browser, _)| {
+    let forward = accepted.for_each_concurrent(CONNECTIONS_MAX, async |(browser, _)| {
         match cluster.forward(&member.name, HTTP_PORT).await {
             // A browser may close its connection at any time.
-            Ok(mut pod) => drop(tokio::io::copy_bidirectional(&mut browser, &mut pod).await),
+            Ok(pod) => drop(carry(browser, pod, link.as_ref()).await),
             Err(error) => {
                 output::note(&format!("warning: cannot reach {}: {}", member.name, sentence(&error)))
             }
@@ -74,9 +83,20 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
     Err(Exit::Failed.because("cannot accept further connections on the local port"))
 }
 
+async fn carry(mut browser: TcpStream, mut pod: DuplexStream, link: Option<&LoginLink>) -> io::Result<()> {
+    if let Some(link) = link
+        && link.redeem(&browser, &mut pod).await?
+    {
+        io::copy(&mut pod, &mut browser).await?;
+        browser.shutdown().await?;
+        // Closing a socket with an unread request could discard the answer.
+        return io::copy(&mut browser, &mut io::sink()).await.map(drop);
+    }
+    io::copy_bidirectional(&mut browser, &mut pod).await.map(drop)
+}
+
 impl Console {
-    fn open(&self, port: u16, format: Format) -> Result<()> {
-        let url = url(port);
+    fn open(&self, url: String, format: Format) -> Result<()> {
         format.print_next(&json!({"url": url}), || format!("{url}\n"))?;
         let usual = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
         let mut browser = Command::new(env::var_os("BROWSER").unwrap_or(usual.into()));

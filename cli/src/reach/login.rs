@@ -34,7 +34,7 @@ pub struct Login {
     as_super: bool,
     /// Use SASL (DIGEST-MD5) instead of the scheme digest
     #[arg(long, global = true)]
-    pub(super) sasl: bool,
+    pub sasl: bool,
     /// Log in with any scheme, as addauth does
     #[arg(long, global = true, env = "ZKE_AUTH", hide_env_values = true, value_name = "SCHEME:VALUE")]
     pub(super) auth: Option<String>,

@@ -74,6 +74,13 @@ fn zke_logs_in_to_a_secure_ensemble() -> Result<()> {
     )?;
     shell.expect("zke ls", &["requires a valid login", "--zk-user", "[exit 4]"])?;
     shell.eventually("zke sessions --ended", &["credentials were missing or wrong"])?;
+    let _console = shell.start("console", "console --super --no-browser")?;
+    let printed = shell.eventually("cat console", &["forwarding to"])?;
+    let link = printed.lines().find_map(|line| line.strip_prefix("http://")?.split_once('/'));
+    let (address, page) = link.context("find the address")?;
+    let mut browser = Raw::dial(address.parse()?);
+    browser.write(format!("GET /{page} HTTP/1.0\r\n\r\n").as_bytes());
+    ensure!(browser.rest().contains("set-cookie: zke-console-"));
     for (name, ensemble, refusal) in [
         ("stranger", "other", ["is a user of other", "[exit 2]"]),
         ("borrower", "secure", ["was not written for ZkUser borrower", "[exit 7]"]),
