@@ -6,6 +6,7 @@ mod cluster;
 mod credential_plugin;
 mod jobs;
 mod moments;
+mod on_call;
 mod proxy;
 mod released;
 mod secrets;

@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use zke_e2e::ensemble::{Ensemble, manifest, uids};
 use zke_e2e::rules::Rules;
-use zke_e2e::scenario::Scenario;
+use zke_e2e::scenario::{Scenario, python_pod_spec};
 use zke_test_client::raw::Raw;
 
-use crate::zke::clients;
 use crate::zke::shell::Shell;
+use crate::zke::{clients, on_call};
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
@@ -40,6 +40,9 @@ fn each_command_works_in_kubernetes() -> Result<()> {
     let expired = clients::observe_and_balance(&shell, &servers)?;
     clients::report(&shell, "", &expired)?;
     use_http(&shell, (servers[1].ip(), 8080).into())?;
+    on_call::free_a_lock(&shell, "", "")?;
+    shell.eventually("kubectl get events", &["SessionEnded"])?;
+    name_a_pod(&shell, &scenario, servers[0])?;
     operate(&shell, &ensemble)?;
     survive_a_disaster(&shell, &scenario)
 }
@@ -74,6 +77,13 @@ fn zke_logs_in_to_a_secure_ensemble() -> Result<()> {
     )?;
     shell.expect("zke ls", &["requires a valid login", "--zk-user", "[exit 4]"])?;
     shell.eventually("zke sessions --ended", &["credentials were missing or wrong"])?;
+    let _holder = shell.start("owner", "--zk-user app create --ephemeral /kept")?;
+    shell.eventually("zke --super top", &["x509:"])?;
+    ensure!(!shell.expect("zke top", &["To see users, add --super"])?.contains("x509:"));
+    let owner =
+        shell.eventually("zke --super stat /kept | grep ephemeralOwner | grep -o '0x[0-9a-f]*'", &[])?;
+    shell.expect(&format!("zke end-session --yes {owner}"), &["forbidden", "[exit 4]"])?;
+    on_call::free_a_lock(&shell, "--zk-user app", "--super")?;
     let _console = shell.start("console", "console --super --no-browser")?;
     let printed = shell.eventually("cat console", &["forwarding to"])?;
     let link = printed.lines().find_map(|line| line.strip_prefix("http://")?.split_once('/'));
@@ -107,6 +117,18 @@ fn shell_of_a_person(scenario: &Scenario) -> Result<Shell> {
 fn allow(scenario: &Scenario, name: &str, rule: &str) -> Result<()> {
     scenario.run(&format!("create role {name} {rule}"))?;
     scenario.run(&format!("create rolebinding {name} --role={name} --user=person")).map(drop)
+}
+
+fn name_a_pod(shell: &Shell, scenario: &Scenario, server: SocketAddr) -> Result<()> {
+    scenario.import_clients()?;
+    let code = format!(
+        "import time, kazoo.client as k; c = k.KazooClient('{server}'); c.start(600); time.sleep(600)"
+    );
+    let spec = python_pod_spec(&["-c", &code]);
+    scenario.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "app"}, "spec": spec}))?;
+    shell.eventually("zke top", &["command-line/app"])?;
+    shell.eventually("zke sessions --client app", &["Connected: 1"])?;
+    scenario.run("delete pod app --grace-period=1").map(drop)
 }
 
 fn use_http(shell: &Shell, pod: SocketAddr) -> Result<()> {

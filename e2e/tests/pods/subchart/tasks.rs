@@ -52,6 +52,13 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     let path = archive_path(&said)?;
     tenant.run(&format!("zke restore pvc://vault/{path} --path /kept"))?;
     expect_data(&tenant, "saved")?;
+    let ended = tenant.run(
+        "zke create --ephemeral /held >/dev/null 2>&1 &
+        until zke get /held; do kill -0 $!; sleep 0.2; done
+        zke end-session --yes $(zke stat /held | grep ephemeralOwner | grep -o '0x[0-9a-f]*')",
+    )?;
+    ensure!(ended.contains("ended session"), "{ended}");
+    expect_refusal(tenant.run("zke get /held"), "NoNode")?;
     expect_refusal(
         tenant.run("zke restore pvc://vault/missing.zks --in-place --yes"),
         "nothing was changed",
