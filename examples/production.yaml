@@ -74,7 +74,9 @@ spec:
   ensembleRef: {name: main}
   schedule: "0 */6 * * *"
   immediate: true
-  retention: {keepLast: 28}
+  retention: {keepLast: 28, keepWithin: 168h}
+  # Archives each write between the backups: see docs/tasks/restore-moment.md.
+  log: {}
   verify: {interval: 24h}
   template:
     destination:
