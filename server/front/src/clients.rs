@@ -256,17 +256,6 @@ impl<R: AsyncRuntime> Clients<R> {
         Arc::clone(&self.auth_config.read())
     }
 
-    /// Whether any login gives the rights of the super user.
-    pub fn has_super_user(&self) -> bool {
-        let (known, sasl) = (self.auth_config(), self.options.sasl.as_ref());
-        let can_log_in = |user: &String| known.has_sasl_user(user) || known.kerberos.is_some();
-        !known.super_digests.is_empty()
-            || known.x509_super_user.is_some()
-            || known.accounts.as_ref().is_some_and(|accounts| accounts.super_user.is_some())
-            || sasl
-                .is_some_and(|sasl| sasl.super_password.is_some() || sasl.super_users.iter().any(can_log_in))
-    }
-
     /// Returns the time since this process began to serve clients, by the clock of the runtime.
     pub fn uptime(&self) -> Duration {
         self.began.elapsed()

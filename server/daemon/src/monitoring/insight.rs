@@ -48,15 +48,9 @@ struct Visible {
 impl Visible {
     fn to(caller: Caller, daemon: &Daemon) -> Self {
         let by_word = |word| caller != Caller::Anonymous || daemon.allows_word(word);
-        let users = match caller {
-            Caller::Anonymous => false,
-            // Without a super user, nobody in Kubernetes could see them otherwise.
-            Caller::Forwarder => !daemon.clients.has_super_user(),
-            Caller::Administrator => true,
-        };
         Self {
             clients: by_word("cons"),
-            users,
+            users: caller == Caller::Administrator,
             paths: by_word("wchp"),
             ephemeral_paths: by_word("dump"),
             handles: caller != Caller::Anonymous,
