@@ -4,7 +4,7 @@ pub(super) mod by_pod;
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -92,6 +92,14 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
         })?),
     };
     expect_secrets(target, asked, service, &managed.cluster, &destination).await?;
+    // The wait would fail too, but leave a ZkBackup behind. Without a wait, the claim may be created later.
+    if let Some(claim) =
+        destination["persistentVolumeClaim"]["claimName"].as_str().filter(|_| !asked.wait.no_wait)
+        && let Err(error) = managed.cluster.expect_exists("", "PersistentVolumeClaim", claim).await
+        && Exit::of(&error) == Exit::NotFound
+    {
+        bail!("no backup was begun, because the claim {claim} does not exist: create it, or correct --to");
+    }
     warn_of_less_protection(managed, &destination).await;
     let name = name(&managed.name);
     managed

@@ -179,6 +179,8 @@ fn survive_a_disaster(shell: &Shell, scenario: &Scenario) -> Result<()> {
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "256Mi"}}},
     }))?;
+    allow(scenario, "claim", "--verb=get --resource=persistentvolumeclaims")?;
+    shell.expect("zke backup --to backupz --name first", &["no backup was begun", "[exit 1]"])?;
     shell.expect("zke backup --to backups --name first", &["contains all data up to zxid 0x"])?;
     shell.expect("zke recover --dry-run", &["No recovery is needed"])?;
     scenario.run("delete pvc/data-zk-0 pvc/data-zk-2 pod/zk-0 pod/zk-2 --wait=false")?;
