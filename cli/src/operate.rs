@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod balance;
+mod confirmation;
 pub mod end_session;
 pub mod hand_back;
 mod ignored;
@@ -29,6 +30,7 @@ use tokio::time::{Instant, sleep};
 use zke_api::condition::{READY, STALLED};
 use zke_report::{Reason, Report, Subtree};
 
+use self::confirmation::confirm;
 use crate::common_args::{EnsembleName, duration};
 use crate::exit::{Exit, interruptible, sentence};
 use crate::output::{self, Format};

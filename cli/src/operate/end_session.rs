@@ -1,6 +1,5 @@
 //! `end-session`: shows a session, asks, and ends it. The members or Kubernetes check the right to do so.
 
-use std::io::{self, IsTerminal as _};
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use zke_api::request;
 use zke_wire::{ErrorCode, Request};
 
 use super::volumes::{REPORT, on_any};
-use super::{done, until, waiting_for_operator, withdrawing};
+use super::{confirm, done, until, waiting_for_operator, withdrawing};
 use crate::common_args::{duration, session_id};
 use crate::exit::Exit;
 use crate::observe::session_details;
@@ -60,7 +59,9 @@ pub async fn run(target: &Target<'_>, asked: &EndSession, format: Format) -> Res
     })?;
     output::note(&format!("{}\n{CAUTION}", session_details::text(target, shown, asked.limit)));
     if !asked.dry_run {
-        asked.confirm()?;
+        if !asked.yes {
+            confirm("End this session?")?;
+        }
         asked.end(target, member, handle).await?;
     }
     let (verb, nodes) =
@@ -85,20 +86,6 @@ async fn able_members<'a>(target: &'a Target<'_>) -> Result<Vec<(&'a Member, Sum
 }
 
 impl EndSession {
-    fn confirm(&self) -> Result<()> {
-        if self.yes {
-            return Ok(());
-        }
-        if !io::stdin().is_terminal() {
-            return Err(Exit::Usage.because("nothing was changed: confirm with --yes"));
-        }
-        output::note("End this session? [y/N]");
-        let answer =
-            io::stdin().lines().next().transpose().context("cannot read the answer")?.unwrap_or_default();
-        ensure!(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()), "nothing was changed");
-        Ok(())
-    }
-
     async fn end(&self, target: &Target<'_>, member: &Member, handle: String) -> Result<()> {
         if member.has_socket() {
             return member

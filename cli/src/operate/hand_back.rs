@@ -1,13 +1,11 @@
 //! `hand-back`: runs the command of `zkd` with that name beside one member, which reaches the others.
 
-use std::io::{self, IsTerminal as _};
-
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use zke_report::Report;
 
-use super::{data_dir, done, volumes, zkd};
+use super::{confirm, data_dir, done, volumes, zkd};
 use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{self, Format};
@@ -39,21 +37,10 @@ pub async fn run(target: &Target<'_>, asked: &HandBack, format: Format) -> Resul
     }
     output::note(&effects);
     if !asked.yes {
-        confirm()?;
+        confirm("Hand the data back?")?;
     }
     let report = beside_a_member(target, "--yes", "handing the data back").await?;
     done(format, json!({"finished": true}), &report.message)
-}
-
-fn confirm() -> Result<()> {
-    if !io::stdin().is_terminal() {
-        return Err(Exit::Usage.because("nothing was changed: confirm with --yes"));
-    }
-    output::note("To continue, type yes:");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
-    ensure!(answer.trim() == "yes", "nothing was changed, because the answer was not yes");
-    Ok(())
 }
 
 async fn beside_a_member(target: &Target<'_>, option: &str, doing: &str) -> Result<Report> {
