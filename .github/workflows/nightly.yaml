@@ -33,6 +33,7 @@ jobs:
         - memory
         - add-ons
         - take-over
+        - swap
         - pravega
         - kerberos
         - dockerfile

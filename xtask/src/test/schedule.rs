@@ -99,7 +99,7 @@ mod tests {
             order,
             [
                 LifeCycle, Install, GitOps, MainJob, Cluster, Upgrade, OldUpgrade, Ensembles, Tasks,
-                Restores, Memory, AddOns, TakeOver, Pravega, Kerberos, Dockerfile
+                Restores, Memory, AddOns, TakeOver, Swap, Pravega, Kerberos, Dockerfile
             ]
         );
     }

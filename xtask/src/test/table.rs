@@ -199,6 +199,7 @@ stages! {
             server/backups/src/log/pending server/backups/src/replay/cursor server/backups/src/encryption
             server/backups/src/manifest server/consensus/proto/ server/consensus/src/types server/consensus/src/transport
             server/consensus/src/handle/survey server/consensus/src/membership/probe
+            server/consensus/src/leader_changes server/consensus/src/membership/swap/standing
             server/consensus/src/membership/founding/frame server/consensus/src/snapshots/transfer_frame
             server/consensus/src/history/frames server/consensus/src/history/outline server/consensus/src/raft/network
             server/consensus/src/leadership/apply_level server/admin/proto/ crds/ charts/zke-operator/files/
