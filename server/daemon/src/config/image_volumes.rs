@@ -43,10 +43,12 @@ fn is_mounted(folder: &Path) -> bool {
     device(folder).is_some_and(|own| Some(own) != folder.parent().and_then(device))
 }
 
-/// Whether a folder has files, or cannot be shown to have none.
+/// Whether a folder has files, or cannot be shown to have none. Those that a refused swap leaves do not count.
 pub(super) fn is_in_use(folder: &Path) -> bool {
     match folder.read_dir() {
-        Ok(files) => files.flatten().any(|file| file.file_name() != "lost+found"),
+        Ok(files) => files
+            .flatten()
+            .any(|file| !matches!(file.file_name().to_str(), Some("lost+found" | "lock" | "swap"))),
         Err(_) => folder.exists(),
     }
 }
