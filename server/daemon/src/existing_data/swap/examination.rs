@@ -160,10 +160,13 @@ fn stored_voters(tree: &DataTree) -> u32 {
 fn voters(copy: &Intact, running: &RunningZooKeeper, listed: usize) -> Result<u32> {
     let stored = copy.examined.voters as usize;
     match (copy.has_voted, running.voters) {
-        (Some(false), _) if listed > 1 => bail!("{}", changed_size(1, listed)),
+        (Some(false), _) if listed > 1 => bail!(
+            "there is no file version-2/currentEpoch: check dataDir. If ZooKeeper ran alone, {}",
+            changed_size(1, listed)
+        ),
         (Some(true), _) if listed == 1 && stored != 1 => bail!(
             "these files belong to one server of an ensemble, and may lack acknowledged writes: roll back, and keep the \
-             size during the swap. If this server has last run alone, delete version-2/currentEpoch"
+             size during the swap. Only if ZooKeeper itself was configured as a single server, delete version-2/currentEpoch"
         ),
         (Some(false) | None, _) => Ok(0),
         (_, Some(voters)) => Ok(voters as u32),
