@@ -1,6 +1,7 @@
 //! Processes that end with the test that started them.
 
 use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
 use std::process::{Child, Command};
 
 use anyhow::{Context, Result};
@@ -51,6 +52,16 @@ pub fn isolated() -> Command {
     command.args(["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.args(["--propagation", "private", "--"]);
     command
+}
+
+/// Returns the path under which another program, such as [`isolated`], can start this one.
+///
+/// The first argument does not serve: it is `/proc/self/exe` in stages that run side by side.
+pub fn own_program() -> Result<PathBuf> {
+    let path = std::env::current_exe().context("find this program")?;
+    // Linux adds this suffix after a build has replaced the file.
+    let replaced = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
+    Ok(replaced.unwrap_or(path))
 }
 
 /// Mounts a private /run, because `ip` stores the names of network namespaces there. Call this first in the

@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use zke_kit::process;
 pub use zke_kit::process::settle;
 
@@ -16,7 +16,7 @@ use crate::wall_clock;
 /// A command that runs this program in new namespaces, and ends with the process that starts it. It
 /// needs root.
 pub fn isolated() -> Result<Command> {
-    let own = std::env::current_exe().context("find this program")?;
+    let own = process::own_program()?;
     let mut command = process::isolated();
     command
         .arg(own)

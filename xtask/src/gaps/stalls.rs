@@ -9,7 +9,7 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use zke_cluster::preflight::is_privileged;
 use zke_kit::network::Network;
-use zke_kit::process::{isolated, settle};
+use zke_kit::process::{isolated, own_program, settle};
 use zke_kit::program::{Program, find};
 use zke_kit::stall::Stall;
 
@@ -42,10 +42,8 @@ pub fn obstacle(stall: Stall) -> Option<String> {
 
 /// Runs a turn in a second xtask, which calls [`run_inherited`].
 pub fn run_isolated(turn: &Turn) -> Result<Vec<Run>> {
-    // Unlike `current_exe`, this path stays valid if a build has replaced the program.
-    let own = env::args_os().next().context("find this program")?;
     let succeeded = Program::from(isolated())
-        .arg(own)
+        .arg(own_program()?)
         .arg("gaps")
         .env(VARIABLE, serde_json::to_string(turn)?)
         .within(ROUND_LIMIT * turn.rounds)

@@ -11,7 +11,7 @@ use zke_cluster::go;
 use zke_cluster::pki::Pki;
 use zke_kit::checkout::Checkout;
 use zke_kit::packages;
-use zke_kit::process::isolated;
+use zke_kit::process::{isolated, own_program};
 use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
@@ -96,7 +96,7 @@ impl Setup {
                 .arg(self.volume(number));
         }
         let succeeded = program
-            .arg(env::current_exe().context("find this program")?)
+            .arg(own_program()?)
             .args(env::args_os().skip(1))
             .env(VARIABLE, serde_json::to_string(self)?)
             .within(RUN_LIMIT)
