@@ -127,11 +127,15 @@ fn top_sums_the_sessions_that_have_ended() -> Result<()> {
     let top = during(job, || wait_for("several jobs have run", LIMIT, measure))?;
     for (list, name) in [("users", "digest:cron"), ("addresses", "127.0.0.1"), ("subtrees", "/jobs")] {
         let row = &top[list][0];
+        let new = row["newConnections"].as_u64();
+        ensure!(new > Some(0) && new <= row["connections"].as_u64(), "{top:#}");
         ensure!(
             row["name"] == name && row["errors"].as_u64() > top["clients"][0]["errors"].as_u64(),
             "{top:#}"
         );
     }
+    let idle = shell.json("zke -u super:secret top --sort watches")?;
+    ensure!(idle["users"][0]["newConnections"] == 0, "{idle:#}");
     ensure!(top["remainder"]["users"]["watches"] == 1, "{top:#}");
     shell
         .expect(

@@ -5,9 +5,9 @@ use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 
-/// In an answer, requests, bytes and errors are per second.
+/// In an answer, requests, bytes, errors and new connections are per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Usage {
     pub requests: u64,
     /// The size of requests, replies and events.
@@ -17,6 +17,8 @@ pub struct Usage {
     pub connections: u64,
     /// The watches at its end.
     pub watches: u64,
+    /// The connections that were opened during the measurement.
+    pub new_connections: u64,
 }
 
 /// The usage of a user, an address or a subtree.
@@ -30,8 +32,8 @@ pub struct Sum {
 
 impl Usage {
     /// Returns the fields in their order.
-    pub fn figures(self) -> [u64; 5] {
-        [self.requests, self.bytes, self.errors, self.connections, self.watches]
+    pub fn figures(self) -> [u64; 6] {
+        [self.requests, self.bytes, self.errors, self.connections, self.watches, self.new_connections]
     }
 
     pub fn saturating_sub(self, other: Self) -> Self {
@@ -39,9 +41,9 @@ impl Usage {
     }
 
     fn combine(self, other: Self, with: fn(u64, u64) -> u64) -> Self {
-        let [requests, bytes, errors, connections, watches] =
+        let [requests, bytes, errors, connections, watches, new_connections] =
             std::array::from_fn(|figure| with(self.figures()[figure], other.figures()[figure]));
-        Self { requests, bytes, errors, connections, watches }
+        Self { requests, bytes, errors, connections, watches, new_connections }
     }
 }
 

@@ -20,6 +20,7 @@ pub enum Figure {
     Errors,
     Connections,
     Watches,
+    NewConnections,
 }
 
 #[derive(Default)]
@@ -59,7 +60,10 @@ impl Sums {
         }
         let (mut open, mut chosen) = (children.remove(&Some("/")).unwrap_or_default(), BTreeMap::new());
         // One connection can use many children, so its count cannot be divided among them.
-        let figure = if figure == Figure::Connections { Figure::Requests } else { figure };
+        let figure = match figure {
+            Figure::Connections | Figure::NewConnections => Figure::Requests,
+            other => other,
+        };
         while let Some((path, usage)) = open.pop() {
             let (whole, mut large) = (figure.of(usage), children.remove(&Some(path)).unwrap_or_default());
             large.retain(|(_, child)| figure.of(*child) >= whole.div_ceil(PARTS));

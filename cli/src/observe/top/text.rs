@@ -80,11 +80,18 @@ impl Round {
         // ZooKeeper and earlier releases count only requests.
         let has_all = self.members.iter().any(|row| row.load.total.is_some());
         let rows = rows.into_iter().map(|(usage, [first, second, third])| {
-            let [errors, connections, watches] =
-                [usage.errors, usage.connections, usage.watches].map(|count| cell(has_all.then_some(count)));
+            let [errors, connections, new, watches] =
+                [usage.errors, usage.connections, usage.new_connections, usage.watches]
+                    .map(|count| cell(has_all.then_some(count)));
             let size = cell(has_all.then(|| bytes(usage.bytes)));
-            (PLAIN, [usage.requests.to_string(), size, errors, connections, watches, first, second, third])
+            (
+                PLAIN,
+                [usage.requests.to_string(), size, errors, connections, new, watches, first, second, third],
+            )
         });
-        table(["REQUESTS/S", "BYTES/S", "ERRORS/S", "CONNECTIONS", "WATCHES", first, second, third], rows)
+        table(
+            ["REQUESTS/S", "BYTES/S", "ERRORS/S", "CONNECTIONS", "NEW/S", "WATCHES", first, second, third],
+            rows,
+        )
     }
 }

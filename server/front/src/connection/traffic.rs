@@ -14,6 +14,8 @@ pub(super) struct Traffic {
     pub requests: u64,
     pub bytes: u64,
     pub errors: u64,
+    /// Whether the usage was taken before. A measurement begins with that, so any other connection is new.
+    was_taken: bool,
 }
 
 /// A request whose reply was queued.
@@ -43,6 +45,7 @@ impl Connection {
                 requests: 1,
                 bytes: request_bytes + answered.reply_bytes,
                 errors,
+                new_connections: (!inner.traffic.was_taken).into(),
                 ..Usage::default()
             };
             self.stats.load.record(|sums| sums.add_path(path, self.id.0, usage));
@@ -51,8 +54,10 @@ impl Connection {
 
     /// Returns the usage since the previous call, without watches.
     pub(crate) fn take_usage(&self) -> Usage {
-        let Traffic { requests, bytes, errors } = mem::take(&mut self.inner.lock().traffic);
-        Usage { requests, bytes, errors, connections: 1, watches: 0 }
+        let next = Traffic { was_taken: true, ..Traffic::default() };
+        let Traffic { requests, bytes, errors, was_taken } =
+            mem::replace(&mut self.inner.lock().traffic, next);
+        Usage { requests, bytes, errors, connections: 1, watches: 0, new_connections: (!was_taken).into() }
     }
 
     /// Returns the login that is charged with the load.

@@ -81,7 +81,8 @@ impl Sums {
         for root in ends.take(DEPTH_MAX).map(|end| &path[..end]) {
             let visit = self.visits.hasher().hash_one((root, connection));
             let is_first = self.visits.len() < VISITS_MAX && self.visits.insert(visit);
-            self.subtrees.add(root, Usage { connections: is_first.into(), ..usage });
+            let new_connections = if is_first { usage.new_connections } else { 0 };
+            self.subtrees.add(root, Usage { connections: is_first.into(), new_connections, ..usage });
         }
     }
 }

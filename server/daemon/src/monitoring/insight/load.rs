@@ -100,9 +100,9 @@ impl Period {
     }
 
     fn rates(self, usage: Usage) -> Usage {
-        let [requests, bytes, errors] =
-            [usage.requests, usage.bytes, usage.errors].map(|count| self.rate(count));
-        Usage { requests, bytes, errors, ..usage }
+        let [requests, bytes, errors, new_connections] =
+            [usage.requests, usage.bytes, usage.errors, usage.new_connections].map(|count| self.rate(count));
+        Usage { requests, bytes, errors, new_connections, ..usage }
     }
 
     fn rows<K: Hash + Ord + ToString>(self, table: Table<K>) -> Vec<Sum> {
