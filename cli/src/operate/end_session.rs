@@ -26,6 +26,7 @@ use crate::reach::unmanaged::volumes::{SOCKET, Task, Use};
 
 const CAUTION: &str = "Ending the session deletes these nodes, so another client can take its locks at once.\n\
     The holder may learn of it late, and act as if it still had them. If that can do harm, stop the holder first.";
+const ONLY_ADMINISTRATORS: &str = "only an administrator can end a session: log in as the super user, or use --data-dir on the machine of a zkd";
 
 #[derive(Args)]
 pub struct EndSession {
@@ -48,15 +49,18 @@ pub struct EndSession {
 
 pub async fn run(target: &Target<'_>, asked: &EndSession, format: Format) -> Result<()> {
     let (id, members) = (asked.session, able_members(target).await?);
-    let found = session_details::collect(target, &members, id).await?;
+    let found = session_details::collect(target, &members, id).await.map_err(|error| {
+        // The whitelist could show the session, but grants no right to end it.
+        let is_hidden = Exit::of(&error) == Exit::Denied && !target.place.is_kubernetes();
+        if is_hidden { Exit::Denied.because(ONLY_ADMINISTRATORS) } else { error }
+    })?;
     let (_, shown) = found.first().ok_or_else(|| {
         Exit::NotFound.because(format!("session {id:#x} does not exist: see zke sessions --session {id:#x}"))
     })?;
-    let (member, handle) = found.iter().find_map(|(member, one)| Some((*member, one.handle.clone()?))).ok_or_else(|| {
-        Exit::Denied.because(
-            "only an administrator can end a session: log in as the super user, or use --data-dir on the machine of a zkd",
-        )
-    })?;
+    let (member, handle) = found
+        .iter()
+        .find_map(|(member, one)| Some((*member, one.handle.clone()?)))
+        .ok_or_else(|| Exit::Denied.because(ONLY_ADMINISTRATORS))?;
     output::note(&format!("{}\n{CAUTION}", session_details::text(target, shown, asked.limit)));
     if !asked.dry_run {
         if !asked.yes {

@@ -70,6 +70,8 @@ fn each_command_works_with_the_servers_of_a_zoo_cfg() -> Result<()> {
     local.expect("command zke --data-dir restored get /app/a/b", &["world"])?;
     local.expect("command zke --data-dir restored sessions", &["Connected"])?;
     local.expect(&format!("command zke --hosts {} sessions", restored.address), &["add cons", "[exit 4]"])?;
+    let end = format!("command zke --hosts {} end-session 0x1", restored.address);
+    local.expect(&end, &["only an administrator", "[exit 4]"])?;
     local.expect(&format!("command zke --hosts {} top", restored.address), &["add cons", "add wchp"])?;
 
     servers[2].kill()?;
