@@ -81,7 +81,9 @@ async fn run(CommandLine { command, mut place, format }: CommandLine) -> Result<
             take_over::compare::run(&target(&asked.named).await?, &asked, format).await
         }
         Command::TakeOver(asked) => take_over::run(&target(&asked.named).await?, &asked, format).await,
-        Command::HandBack(asked) => hand_back::run(&target(&asked.named).await?, &asked, format).await,
+        Command::HandBack(asked) => {
+            hand_back::run(&hand_back::find(&place, &asked).await?, &asked, format).await
+        }
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut CommandLine::command(), "zke", &mut script);

@@ -7,11 +7,11 @@ use zke_report::Report;
 
 use super::{confirm, data_dir, done, volumes, zkd};
 use crate::common_args::EnsembleName;
-use crate::exit::Exit;
+use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
-use crate::reach::Target;
 use crate::reach::unmanaged::named;
 use crate::reach::unmanaged::volumes::{SOCKET, Task, Use};
+use crate::reach::{ConnectOptions, Target};
 
 #[derive(Args)]
 pub struct HandBack {
@@ -23,6 +23,17 @@ pub struct HandBack {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
+}
+
+/// Finds the ensemble. A rollback removes the label by which its StatefulSet is found.
+pub async fn find<'a>(place: &'a ConnectOptions, asked: &HandBack) -> Result<Target<'a>> {
+    place.find(asked.named.name.as_deref()).await.map_err(|error| match Exit::of(&error) {
+        exit @ (Exit::NotFound | Exit::Denied) if place.is_kubernetes() => exit.because(format!(
+            "{}. If you have rolled back without a hand-back, upgrade to zkd again, and then repeat this command",
+            sentence(&error)
+        )),
+        _ => error,
+    })
 }
 
 pub async fn run(target: &Target<'_>, asked: &HandBack, format: Format) -> Result<()> {

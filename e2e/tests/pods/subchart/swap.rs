@@ -82,6 +82,7 @@ fn there_and_back(namespace: &str, tool: Tool, values: &str) -> Result<()> {
             let logs = scenario.run("logs --selector=app.kubernetes.io/component=zookeeper --tail=100")?;
             Ok(logs.contains("log.7fffffffffffffff").then_some(()))
         })?;
+        expect_refusal(release.tenant.run("zke hand-back --yes"), "upgrade to zkd again")?;
         release.deploy(NEW_CHART)?;
         release.expect_writes("a rollback without a hand-back")?;
     }
