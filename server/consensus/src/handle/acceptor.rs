@@ -72,7 +72,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         if hello.kind != StreamKind::Probe
             && self.promises.swap.as_ref().is_some_and(|swap| swap.is_undecided())
         {
-            return Err(Refusal::Blank);
+            return Err(Refusal::Swapping);
         }
         // The last membership in the log, committed or not: the proposals of a member come after the entry
         // that adds the member.

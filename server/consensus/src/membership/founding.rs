@@ -310,7 +310,7 @@ fn outside(me: &str, own: Option<MemberId>, name: &str, known: Option<MemberId>)
              `reconfig -add` with the line of {me}"
         ),
         None => format!(
-            "this disk is blank, and {name} is in an ensemble that does not know {me} yet: its leader adds {me} if \
+            "{name} is in an ensemble that does not know {me} yet: its leader adds {me} if \
              /zookeeper/config lists it; if not, run `reconfig -add` with its line. If {name} serves no clients, \
              see its log"
         ),

@@ -5,12 +5,14 @@ mod credentials;
 pub(crate) mod location;
 mod transport;
 
+use std::error::Error as _;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tonic::{Code, Status, Streaming};
+use zke_net::causes::chain;
 use zke_net::incoming::CallerCheck;
 
 pub use credentials::{Credentials, PemFiles};
@@ -70,8 +72,18 @@ fn from_status(status: Status) -> io::Error {
     match status.code() {
         Code::FailedPrecondition => Refusal::Retired.into(),
         Code::DataLoss => Refusal::HistoryConflict.into(),
-        Code::PermissionDenied => io::Error::new(io::ErrorKind::PermissionDenied, status),
-        _ => io::Error::other(status),
+        Code::PermissionDenied => io::Error::new(io::ErrorKind::PermissionDenied, describe(&status)),
+        _ => io::Error::other(describe(&status)),
+    }
+}
+
+/// Returns the message with its causes. The `Display` of a status is a debug dump.
+fn describe(status: &Status) -> String {
+    let message = if status.message().is_empty() { status.code().description() } else { status.message() };
+    match status.source().map(chain) {
+        Some(causes) if causes.contains(message) => causes,
+        Some(causes) => format!("{message}: {causes}"),
+        None => message.to_owned(),
     }
 }
 
@@ -94,5 +106,17 @@ pub(crate) async fn pump(mut from: Streaming<Frame>, to: mpsc::Sender<Bytes>) {
                 }
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_call_is_described_without_a_debug_dump() {
+        let broken = Status::from_error(Box::new(io::Error::other("connection reset")));
+        assert_eq!(from_status(broken).to_string(), "connection reset");
+        assert_eq!(from_status(to_status(&Refusal::Swapping)).to_string(), Refusal::Swapping.to_string());
     }
 }

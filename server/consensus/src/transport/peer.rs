@@ -125,6 +125,8 @@ pub enum Refusal {
     TooOld(#[source] ApplyLevelTooNew),
     #[error("this disk is blank and waits for a Bootstrap or Join call")]
     Blank,
+    #[error("a swap is under way, and this server is not ready to join yet")]
+    Swapping,
     #[error("the history of this member conflicts with the leader's: keep its disk, and read its log")]
     HistoryConflict,
     #[error("cannot record the ensemble id on this disk")]
