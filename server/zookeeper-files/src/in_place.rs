@@ -113,14 +113,18 @@ impl Place {
 }
 
 fn has_file(folder: &Path, beginning: &str) -> io::Result<bool> {
+    Ok(find_file(folder, |name| name != FENCE && name.starts_with(beginning))?.is_some())
+}
+
+/// Finds a file by its name. A missing folder counts as empty.
+pub fn find_file(folder: &Path, matches: impl Fn(&str) -> bool) -> io::Result<Option<PathBuf>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            return Ok(false);
+            return Ok(None);
         }
         entries => entries?.collect::<io::Result<Vec<_>>>()?,
     };
-    let mut names = entries.iter().map(fs::DirEntry::file_name);
-    Ok(names.any(|name| name != FENCE && name.to_string_lossy().starts_with(beginning)))
+    Ok(entries.iter().find(|entry| matches(&entry.file_name().to_string_lossy())).map(fs::DirEntry::path))
 }
 
 fn open(dir: &Path) -> io::Result<File> {

@@ -22,7 +22,7 @@ pub use data_tree::{DataTree, Node, Stat};
 pub use directory::{
     Directory, DirectoryError, FileDamage, Loss, Position, Progress, Restored, restore_snapshot_file,
 };
-pub use in_place::{FENCE, FOLDER, Place};
+pub use in_place::{FENCE, FOLDER, Place, find_file};
 pub use snapshot::{Part, Snapshot, TreeDigest};
 pub use writing::write_directory;
 pub use zke_wire::session_password;

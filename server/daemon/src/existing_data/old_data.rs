@@ -19,8 +19,9 @@ const LOG: &str = "log-000";
 #[derive(Debug, thiserror::Error)]
 pub enum OldData {
     #[error(
-        "{} is data of Apache ZooKeeper. To continue with it in place, set zke.replaceZooKeeper=true on all servers: see \
-         docs/tasks/move-in.md. Or run zkd import --from {source_dirs} --data-dir NEW and start zkd with \
+        "{} is data of Apache ZooKeeper. To continue with it in place, set zke.replaceZooKeeper=true on all servers \
+         (ZKD_ZKE_REPLACEZOOKEEPER=true in Compose): see docs/tasks/move-in.md. \
+         Or run zkd import --from {source_dirs} --data-dir NEW and start zkd with \
          the directory NEW. In an ensemble, do that on one server, with --myid N and a --from for each server. On the \
          other servers, or to begin with an empty tree, move version-2 elsewhere, or do not mount its volume",
         file.display()
@@ -112,20 +113,7 @@ pub fn refuse_second_log(data_dir: &Path) -> Result<(), OldData> {
 
 /// Finds a file in `folder` whose name has one of these prefixes.
 fn first_file(folder: &Path, beginnings: &[&str]) -> io::Result<Option<PathBuf>> {
-    let entries = match folder.read_dir() {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            return Ok(None);
-        }
-        entries => entries?,
-    };
-    for entry in entries {
-        let entry = entry?;
-        let name = entry.file_name();
-        if beginnings.iter().any(|begin| name.as_encoded_bytes().starts_with(begin.as_bytes())) {
-            return Ok(Some(entry.path()));
-        }
-    }
-    Ok(None)
+    zke_zookeeper_files::find_file(folder, |name| beginnings.iter().any(|begin| name.starts_with(begin)))
 }
 
 #[cfg(test)]
@@ -164,6 +152,7 @@ mod tests {
             let second =
                 if log.is_empty() { String::new() } else { format!(",{}", log_dir.path().display()) };
             let command = format!("zkd import --from {}{second} ", data_dir.path().display());
+            assert!(refused.to_string().contains("ZKD_ZKE_REPLACEZOOKEEPER"));
             assert!(refused.to_string().contains(&command), "{data:?} {log:?}: {refused}");
         }
     }

@@ -23,13 +23,7 @@ pub(crate) async fn open(config: &Config, disk: &RealDisk) -> Result<Option<Arc<
         return Ok(None);
     }
     let files = Arc::new(Files::of(config));
-    let attempt = || {
-        format!(
-            "cannot start with {} beside ZooKeeper's {}",
-            config.data_dir.display(),
-            files.place.data_dir.display()
-        )
-    };
+    let attempt = || format!("cannot start on ZooKeeper's directory {}", files.place.data_dir.display());
     if !config.replaces_zookeeper {
         return Swap::expect_none(disk, &*files).map(|()| None).with_context(attempt);
     }

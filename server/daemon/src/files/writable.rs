@@ -10,16 +10,7 @@ use rustix::process::{getegid, geteuid};
 
 /// Checks that this thread's user can use `dir` and the server's files in it, or can create it.
 pub fn expect_writable(dir: &Path) -> Result<()> {
-    let rights = Access::READ_OK | Access::WRITE_OK;
-    let path = Path::new(".").join(dir);
-    let mut folders = path.ancestors().map(|path| access(path, rights | Access::EXEC_OK));
-    let nearest = folders.find(|found| *found != Err(Errno::NOENT)).unwrap_or(Ok(()));
-    // A start as root leaves files that the usual user cannot open.
-    let lock = || {
-        access(dir.join("lock"), rights)
-            .or_else(|error| if error == Errno::ACCESS { Err(error) } else { Ok(()) })
-    };
-    let Err(error) = nearest.and_then(|()| lock()) else { return Ok(()) };
+    let Err(error) = check_access(dir) else { return Ok(()) };
     let advice = if error == Errno::ACCESS {
         format!(
             "run `{}`. For a container, run it on the host, with the directory that is mounted there",
@@ -29,6 +20,20 @@ pub fn expect_writable(dir: &Path) -> Result<()> {
         "make it a directory on a writable volume".to_owned()
     };
     Err(io::Error::from(error)).with_context(|| format!("cannot write to {}: {advice}", dir.display()))
+}
+
+/// Like [`expect_writable`], without advice.
+pub(crate) fn check_access(dir: &Path) -> Result<(), Errno> {
+    let rights = Access::READ_OK | Access::WRITE_OK;
+    let path = Path::new(".").join(dir);
+    let mut folders = path.ancestors().map(|path| access(path, rights | Access::EXEC_OK));
+    let nearest = folders.find(|found| *found != Err(Errno::NOENT)).unwrap_or(Ok(()));
+    // A start as root leaves files that the usual user cannot open.
+    let lock = || {
+        access(dir.join("lock"), rights)
+            .or_else(|error| if error == Errno::ACCESS { Err(error) } else { Ok(()) })
+    };
+    nearest.and_then(|()| lock())
 }
 
 fn correction(dir: &Path, user: u32, group: u32) -> String {

@@ -1,7 +1,6 @@
 //! Finds what would make a swap fail, so that the first server stops while ZooKeeper still serves. Changes nothing.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -14,6 +13,7 @@ use zke_wire::Zxid;
 use zke_zookeeper_files::{DataTree, DirectoryError, FOLDER, Place, Restored};
 
 use super::files::{Files, expect_free};
+use super::place::{self, owner_advice};
 use crate::config::Config;
 use crate::existing_data::import;
 use crate::existing_data::neighbours::{Neighbours, RunningZooKeeper};
@@ -33,18 +33,8 @@ struct Intact {
 
 /// Checks that this user can write the fence and the files of zkd.
 pub fn expect_permissions(config: &Config) -> Result<()> {
-    let files = Files::of(config);
-    let own = || [&config.data_dir, &config.log_dir].into_iter().try_for_each(|dir| expect_writable(dir));
-    files.expect_writable().and_then(|()| own()).with_context(|| owner_advice(&files.place))
-}
-
-fn owner_advice(place: &Place) -> String {
-    let folder = place.data_dir.join(FOLDER).metadata().or_else(|_| place.data_dir.metadata());
-    let owner = folder.map(|folder| format!(", {}:{}", folder.uid(), folder.gid())).unwrap_or_default();
-    format!(
-        "run zkd as the owner of ZooKeeper's files{owner} (user: in Compose, runAsUser in the chart, or User= and \
-         ReadWritePaths= in systemd)"
-    )
+    place::expect_writable(&place::find(config))?;
+    [&config.data_dir, &config.log_dir].into_iter().try_for_each(|dir| expect_writable(dir))
 }
 
 /// Checks that no ZooKeeper uses the files. It takes no lock, and only a start reads the fence.

@@ -9,13 +9,12 @@ use zke_front::admission::limits::Limits;
 use zke_net::causes::chain;
 use zke_tree::State;
 use zke_wire::Zxid;
-use zke_zookeeper_files::{Directory, DirectoryError, FOLDER, Place, Position};
+use zke_zookeeper_files::{Directory, DirectoryError, Place, Position};
 
 use super::place;
 use crate::config::{Config, LOG_SEGMENT_BYTES};
 use crate::existing_data::export;
 use crate::existing_data::old_data::IDENTITY;
-use crate::files::writable::expect_writable;
 use crate::process::memory;
 
 /// The size of an export, in memory and in its file, relative to the tree of zkd. ZooKeeper stores each whole path.
@@ -48,15 +47,8 @@ impl Files {
         has_files.then(|| Directory::open(data_dir, (log_dir != data_dir).then_some(log_dir))).transpose()
     }
 
-    pub fn expect_writable(&self) -> Result<()> {
-        let Place { data_dir, log_dir } = &self.place;
-        [log_dir.clone(), log_dir.join(FOLDER), data_dir.join(FOLDER)]
-            .iter()
-            .try_for_each(|dir| expect_writable(dir))
-    }
-
     fn room_for(&self, snapshot_bytes: u64, memory_bytes: u64) -> Result<()> {
-        self.expect_writable()?;
+        place::expect_writable(&self.place)?;
         // ZooKeeper writes a snapshot of its own at its start, and preallocates a log.
         expect_free(&self.place.data_dir, 2 * EXPORT_FACTOR * snapshot_bytes + LOG_SEGMENT_BYTES)?;
         expect_free(&self.place.log_dir, LOG_SEGMENT_BYTES)?;

@@ -1,11 +1,15 @@
-//! Finds the directories of the ZooKeeper that a server replaces.
+//! Finds the directories of the ZooKeeper that a server replaces, and checks their permissions.
 
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use zke_zookeeper_files::Place;
+use anyhow::{Context as _, Result};
+use zke_zookeeper_files::{FOLDER, Place};
 
 use crate::config::Config;
 use crate::existing_data::chart_volume;
+use crate::files::writable::check_access;
 
 /// Returns the directories with the log or the fence. Without any files, it returns those that ZooKeeper would use.
 pub(super) fn find(config: &Config) -> Place {
@@ -15,6 +19,25 @@ pub(super) fn find(config: &Config) -> Place {
     let first = all.next().expect("the configured directories are a candidate");
     let rank = |place: &Place| (has_log(place), has_data(place));
     all.fold(first, |best, next| if rank(&next) > rank(&best) { next } else { best })
+}
+
+/// Checks that this user can write the fence and an export. A new owner is no remedy, because it prevents a rollback.
+pub(super) fn expect_writable(place: &Place) -> Result<()> {
+    let Place { data_dir, log_dir } = place;
+    [log_dir.clone(), log_dir.join(FOLDER), data_dir.join(FOLDER)].iter().try_for_each(|dir| {
+        check_access(dir)
+            .map_err(io::Error::from)
+            .with_context(|| format!("cannot write to {}: {}", dir.display(), owner_advice(place)))
+    })
+}
+
+pub(super) fn owner_advice(place: &Place) -> String {
+    let folder = place.data_dir.join(FOLDER).metadata().or_else(|_| place.data_dir.metadata());
+    let owner = folder.map(|folder| format!(", {}:{}", folder.uid(), folder.gid())).unwrap_or_default();
+    format!(
+        "run zkd as the owner of ZooKeeper's files{owner} (user: in Compose, runAsUser in the chart, or User= and \
+         ReadWritePaths= in systemd)"
+    )
 }
 
 fn candidates(config: &Config) -> Vec<Place> {
