@@ -44,6 +44,7 @@ fn is_mounted(folder: &Path) -> bool {
 }
 
 /// Whether a folder has files, or cannot be shown to have none. Those that a refused swap leaves do not count.
+/// A blank identity counts, because its server may have made promises to the others, or have added its fence.
 pub(super) fn is_in_use(folder: &Path) -> bool {
     match folder.read_dir() {
         Ok(files) => files
@@ -61,4 +62,19 @@ pub(super) fn log_is_in(volume: &Path, data_dir: &Path) -> bool {
         files.any(|file| file.file_name().to_string_lossy().starts_with(beginning))
     };
     !has(data_dir, "log-") && (has(volume, "log-") || has(volume, "version-2"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_swap_leaves_a_volume_unused_and_a_waiting_one_does_not() {
+        let volume = tempfile::tempdir().unwrap();
+        let disk = zke_storage::RealDisk::open(volume.path()).unwrap();
+        zke_storage::founding::SWAP.save(&disk, b"any").unwrap();
+        assert!(!is_in_use(volume.path()));
+        zke_storage::Identity::load_or_create(&disk, || 7).unwrap();
+        assert!(is_in_use(volume.path()));
+    }
 }
