@@ -11,7 +11,7 @@ mod tests;
 
 use anyhow::Result;
 use jiff::Timestamp;
-use zke_admin::insight::{Peer, Progress, Summary};
+use zke_admin::insight::{Peer, Progress, Summary, SwapStage};
 use zke_admin::leader_change::LeaderChange;
 use zke_api::{MemberRole, MemberState, RecoveryPoint, RecoveryState, ZkEnsembleStatus, condition};
 
@@ -62,7 +62,8 @@ fn compose(
     now: Timestamp,
 ) -> Overview {
     let summaries = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let best = summaries.clone().filter(|one| one.nodes > 0).max_by_key(|one| (leads(one), one.zxid));
+    let with_data = summaries.clone().filter(|one| one.nodes > 0 && one.swap != Some(SwapStage::Waiting));
+    let best = with_data.max_by_key(|one| (leads(one), one.zxid));
     let own = summaries.filter(|one| best.is_some_and(|best| !in_different_ensembles(one, best)));
     let status = reported.map(|reported| reported.status);
     let row = |(asked, answer): &(String, Result<Summary>)| match answer {
@@ -156,6 +157,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
         uptime_ms: summary.uptime_ms,
         problem: summary.problem.clone().or(advice),
         warning: summary.warning.clone(),
+        swap: summary.swap,
     }
 }
 

@@ -110,6 +110,17 @@ pub struct Summary {
     /// Only for an ensemble that began as a follower of ZooKeeper.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follow: Option<FollowStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swap: Option<SwapStage>,
+}
+
+/// The stage of a member that does not serve because of a swap with ZooKeeper.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SwapStage {
+    /// Its tree is still empty, and ZooKeeper may serve on the other servers.
+    Waiting,
+    HandingBack,
+    HandedBack,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -139,10 +139,9 @@ impl<R: AsyncRuntime> Core<R> {
         others.map(|(id, _)| id).chain([self.member.id().0]).collect()
     }
 
-    /// Whether these members include a majority of each set of voters.
+    /// Whether these members are a quorum of the current membership.
     pub(crate) fn is_quorum(&self, members: &BTreeSet<u64>) -> bool {
-        let is_majority = |voters: &BTreeSet<u64>| voters.intersection(members).count() > voters.len() / 2;
-        self.membership().get_joint_config().iter().all(is_majority)
+        is_quorum_of(self.membership().get_joint_config(), members)
     }
 
     pub(crate) fn has_uncommitted(&self) -> bool {
@@ -211,4 +210,9 @@ impl<R: AsyncRuntime> Core<R> {
         let voter_sets = membership.membership().get_joint_config();
         self.followers.lock().quorum_confirmed(voter_sets, self.member.id(), R::Instant::now())
     }
+}
+
+/// Whether these members include a majority of each set of voters.
+pub(crate) fn is_quorum_of(voter_sets: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
+    voter_sets.iter().all(|voters| voters.intersection(members).count() > voters.len() / 2)
 }

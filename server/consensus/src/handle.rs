@@ -43,7 +43,7 @@ use crate::leadership::monitors::{self, flush_watch::Stalls};
 use crate::leadership::reconciler::Reconciler;
 use crate::leadership::{Leadership, leader};
 use crate::link::LeaderLink;
-use crate::link::barriers::Barriers;
+use crate::link::barriers::{Barriers, Request};
 use crate::link::serving::{NotServing, Serving, ServingState};
 use crate::log_size;
 use crate::membership::configuration;
@@ -98,7 +98,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
         let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), sole_member);
         let leadership = Arc::new(leadership);
-        let serving = Arc::new(ServingState::new(core.clone(), history.clone(), barriers.clone()));
+        let serving = Arc::new(ServingState::new(
+            core.clone(),
+            history.clone(),
+            barriers.clone(),
+            promises.swap.clone(),
+        ));
         if history.is_final() {
             serving.review();
         }
@@ -251,12 +256,24 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Like [`read_barrier`](Self::read_barrier), but also waits while this member does not serve. Returns `None` if the
     /// process ends.
-    pub async fn next_barrier(&self) -> Option<LogIndex> {
+    async fn next_barrier(&self) -> Option<LogIndex> {
+        self.parts.barriers.ask().await.map(LogIndex).ok()
+    }
+
+    /// Returns the read barrier for syncs that arrived before this call. The request names this member's vote, which can
+    /// save the leader a round trip. Also waits while this member does not serve, and returns `None` if the process ends.
+    pub async fn sync_barrier(&self) -> Option<LogIndex> {
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("idle-sync") {
             return Some(LogIndex(self.parts.core.replica.applied_index()));
         }
-        self.parts.barriers.ask().await.ok().map(LogIndex)
+        let (barriers, (answer, answered)) = (self.parts.barriers.clone(), tokio::sync::oneshot::channel());
+        let queued =
+            self.parts.core.raft.external_request(move |state| {
+                barriers.add([Request { answer, vote: Some(*state.vote_ref()) }])
+            });
+        queued.await.ok()?;
+        answered.await.ok().map(LogIndex)
     }
 
     /// Waits at most `wait_max` until this member's view of the membership matches the configuration. Observers that

@@ -8,6 +8,7 @@
 
 mod appends;
 mod apply_level;
+mod barriers;
 mod growth;
 mod hand_over;
 mod inbox;
@@ -98,6 +99,9 @@ struct TermState<R: AsyncRuntime> {
     level_proposal: Option<u64>,
     agreement: Agreement,
     namesakes: Namesakes,
+    /// The last one, which only a mutant uses again.
+    #[cfg(feature = "fault")]
+    confirmation: Option<barriers::Confirmation>,
 }
 
 impl<R: AsyncRuntime> TermState<R> {
@@ -166,6 +170,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             level_proposal: None,
             namesakes: Namesakes::default(),
             agreement: Agreement::default(),
+            #[cfg(feature = "fault")]
+            confirmation: None,
         });
         self.changed.notify_waiters();
         detach::<R>(self.clone().await_append_results(term, results_receiver));

@@ -10,7 +10,6 @@ mod refusals;
 pub(crate) mod serving;
 mod touches;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +18,10 @@ use bytes::Bytes;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use zke_tree::MemberId;
 
-use self::barriers::Barriers;
+use self::barriers::{Barriers, OpenBarriers};
 use self::serving::ServingState;
 use self::touches::Touches;
 use crate::core::Core;
@@ -69,8 +68,7 @@ pub(crate) struct LeaderLink<R: AsyncRuntime> {
 
 /// The requests in progress on one link.
 struct InFlight {
-    next_barrier: u64,
-    barriers: BTreeMap<u64, Vec<oneshot::Sender<u64>>>,
+    barriers: OpenBarriers,
     touches: Touches,
     /// The last index that the leader has reported as applied. It stays 0 with a leader of an earlier build.
     leader_applied: u64,
@@ -107,7 +105,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                     self.core.proposals.link_lost();
                     touches = in_flight.touches;
                     touches.on_link_lost();
-                    self.barriers.put_back(in_flight.barriers.into_values().flatten());
+                    self.barriers.add(in_flight.barriers.into_requests());
                     if leader != self.core.member.id() {
                         self.hint_election(leader).await;
                     }
@@ -170,8 +168,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// Sends and receives on a link until it closes or another member leads.
     async fn drive_link(&self, leader: MemberId, stream: FrameStream, touches: Touches) -> InFlight {
         let FrameStream { outgoing, mut incoming } = stream;
-        let mut in_flight =
-            InFlight { next_barrier: 0, barriers: BTreeMap::new(), touches, leader_applied: 0 };
+        let mut in_flight = InFlight { barriers: OpenBarriers::default(), touches, leader_applied: 0 };
         let mut metrics = self.core.watch_server();
         // The leader may still have the report of an earlier link or process.
         if outgoing.send(self.space.report().encode()).await.is_err() {
@@ -196,7 +193,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 () = self.lease_due.notified() => Some(self.lease_request(&mut in_flight)),
                 () = self.space.changed() => Some(self.space.report()),
                 seen = self.core.replica.reports().next() => Some(ToLeader::State(seen)),
-                () = self.barriers.asked() => in_flight.ask(self.barriers.take()),
+                requests = self.barriers.take(), if in_flight.barriers.has_room() => in_flight.barriers.open(requests),
                 () = self.core.proposals.more_to_send() => {
                     while let Some(batch) = self.core.proposals.next_batch(self.own_term(leader)) {
                         let (first_sequence, last_sequence) = (batch.first_sequence, batch.last_sequence);
@@ -234,12 +231,8 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     fn on_leader_message(&self, leader: MemberId, frame: Bytes, in_flight: &mut InFlight) {
         match FromLeader::decode(frame) {
             Ok(FromLeader::Resume { next_sequence }) => self.core.proposals.resume(next_sequence),
-            Ok(FromLeader::BarrierAt { id, index }) => {
-                for waiter in in_flight.barriers.remove(&id).into_iter().flatten() {
-                    // Sending fails if the caller no longer waits.
-                    let _ = waiter.send(index);
-                }
-            }
+            Ok(FromLeader::BarrierAt { id, index }) => in_flight.barriers.on_answer(id, index),
+            Ok(FromLeader::TakesVotes) => in_flight.barriers.leader_takes_votes = true,
             Ok(FromLeader::Applied { index }) => in_flight.leader_applied = index,
             Ok(FromLeader::LeaseGranted { sent_ms }) => {
                 if leader != self.core.member.id() {
@@ -344,16 +337,4 @@ enum ProbeResult {
     Gone,
     /// No answer arrived in time.
     Silent,
-}
-
-impl InFlight {
-    fn ask(&mut self, waiters: Vec<oneshot::Sender<u64>>) -> Option<ToLeader> {
-        if waiters.is_empty() {
-            return None;
-        }
-        let id = self.next_barrier;
-        self.next_barrier += 1;
-        self.barriers.insert(id, waiters);
-        Some(ToLeader::Barrier { id })
-    }
 }

@@ -235,8 +235,7 @@ async fn serve(
     let client_ports = client_ports::open(&daemon).await?;
     // The ports come first, because holding them shows that ZooKeeper has stopped here.
     let mut founding = raft.spawn(take_part(Arc::clone(&daemon)));
-    let proposer = member.clone();
-    let workers = Workers::start(move || proposer.send_queued());
+    let workers = Workers::start(|relay| Arc::clone(&daemon.clients).run_thread(relay));
     let workers = Arc::new(workers.context("cannot start the threads that serve clients")?);
     http.running(&daemon).await;
     let mut accepting = JoinSet::new();

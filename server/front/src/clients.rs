@@ -6,8 +6,10 @@
 
 pub mod end_session;
 mod holds;
+mod syncs;
 
 use std::cell::LazyCell;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -29,7 +31,6 @@ use crate::connection::accounting::Direction;
 use crate::connection::{CloseStage, Connection};
 use crate::endings::Sample;
 use crate::hub::Hub;
-use crate::hub::barriers::Barriers;
 use crate::options::Options;
 use crate::relay::Relay;
 use crate::telemetry::busy_paths::BusyPaths;
@@ -53,7 +54,6 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     pub stats: Arc<Stats>,
     pub options: Options,
     pub frames: FrameDecoder,
-    pub barriers: Barriers,
     /// The relay of the thread on which [`run`](Self::run) is polled.
     pub relay: Arc<Relay>,
     /// Cancelled when this process stops taking requests. Requests that were already read are answered, then the
@@ -69,6 +69,7 @@ pub struct Clients<R: AsyncRuntime = TokioRuntime> {
     auth_config: Arc<SharedCredentials>,
     /// Limits the rate of new connections, if that is configured.
     throttle: Option<Mutex<Bucket>>,
+    pending_syncs: AtomicUsize,
     began: R::Instant,
 }
 
@@ -93,7 +94,7 @@ impl<R: AsyncRuntime> Clients<R> {
             stats,
             frames: FrameDecoder::new(options.max_message_len),
             options,
-            barriers: Barriers::default(),
+            pending_syncs: AtomicUsize::new(0),
             relay: Arc::default(),
             stop: CancellationToken::new(),
             busy_paths: BusyPaths::default(),
@@ -107,16 +108,19 @@ impl<R: AsyncRuntime> Clients<R> {
     }
 
     /// Runs the tasks that all connections share, as long as it is polled: admits clients while the ensemble allows it,
-    /// requests read barriers, determines why sessions ended, and closes connections whose clients do not read or
-    /// are revoked.
-    pub async fn run(&self) {
+    /// determines why sessions ended, and closes connections whose clients do not read or are revoked.
+    pub async fn run(self: &Arc<Self>) {
         tokio::select! {
             biased;
             () = self.follow_serving() => {}
-            () = self.barriers.run(&self.member, &self.hub) => {}
-            () = self.relay.run(|| self.member.send_queued()) => {}
+            () = Arc::clone(self).run_thread(Arc::clone(&self.relay)) => {}
             () = self.run_periodic_checks() => {}
         }
+    }
+
+    /// Runs the tasks that the connections of the thread with this relay share, as long as it is polled.
+    pub async fn run_thread(self: Arc<Self>, relay: Arc<Relay>) {
+        futures::join!(relay.run(|| self.member.send_queued()), self.answer_syncs(&relay));
     }
 
     /// Does the periodic checks. They share one timer, because waking a thread costs more than they do.

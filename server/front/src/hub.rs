@@ -7,9 +7,8 @@
 //!
 //! Never blocks the apply thread: it takes short locks and queues bytes.
 //!
-//! The folder has the commands and read barriers that connections wait for, and the wake-ups between threads.
+//! The folder has the commands that connections wait for, and the wake-ups between threads.
 
-pub mod barriers;
 mod injection;
 mod load;
 
@@ -174,7 +173,8 @@ impl Hub {
     }
 
     fn evidence(&self, connection: &Connection) -> Evidence {
-        connection.evidence(self.clock.get().map_or(Duration::ZERO, |now| now()))
+        let now = self.clock.get().map_or(Duration::ZERO, |now| now());
+        connection.evidence(now, self.awaits_login(connection))
     }
 
     /// Tracks the creation, moves and end of sessions. `client` is the sender, if the command came through this
@@ -263,6 +263,11 @@ impl Hub {
 
     pub fn is_serving(&self) -> bool {
         self.local.lock().serving
+    }
+
+    /// Returns a connection, unless it has ended.
+    pub(crate) fn connection(&self, id: ConnectionId) -> Option<Arc<Connection>> {
+        self.local.lock().connections.get(&id).cloned()
     }
 
     /// All connections at this moment, attached or not, the oldest first.

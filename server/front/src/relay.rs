@@ -4,6 +4,7 @@
 //! moment. So each thread of clients has one task that is woken instead:
 //!
 //! - Writes are collected for one turn, or for several short ones. They become one log entry instead of several.
+//! - The syncs of a turn share one read barrier.
 //! - The replies and events of an entry wake a sleeping thread once, not once for each connection.
 //!
 //! In a turn, each connection that is ready takes one step. Nothing waits for a timer or while the thread is idle, but
@@ -46,9 +47,19 @@ pub struct Relay {
     /// is bounded.
     tasks: Mutex<Vec<Waker>>,
     first_task: Notify,
+    /// The syncs for which no read barrier has been requested yet.
+    syncs: Mutex<Vec<WaitingSync>>,
+    first_sync: Notify,
     /// The total duration of the recent steps. Only the own thread changes it.
     recent_steps_us: AtomicU32,
     is_awake: AtomicBool,
+}
+
+#[derive(Debug)]
+pub(crate) struct WaitingSync {
+    pub(crate) connection_id: u64,
+    /// The number of the barrier within the connection.
+    pub(crate) number: u64,
 }
 
 impl Relay {
@@ -102,6 +113,20 @@ impl Relay {
             self.collecting_us.store(0, Relaxed);
             self.first_write.notify_one();
         }
+    }
+
+    pub(crate) fn on_sync(&self, sync: WaitingSync) {
+        let mut syncs = self.syncs.lock();
+        if syncs.is_empty() {
+            self.first_sync.notify_one();
+        }
+        syncs.push(sync);
+    }
+
+    /// Waits for syncs, and takes all of them. None is lost if the call is cancelled.
+    pub(crate) async fn take_syncs(&self) -> Vec<WaitingSync> {
+        self.first_sync.notified().await;
+        mem::take(&mut *self.syncs.lock())
     }
 
     fn has_long_steps(&self) -> bool {

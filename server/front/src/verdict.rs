@@ -105,6 +105,8 @@ pub struct Facts {
     /// The latency of the last answer.
     pub latency: Duration,
     pub long_reply: Option<Box<LongReply>>,
+    /// Whether a required login is missing. Such a connection does not renew its session.
+    pub awaits_login: bool,
 }
 
 /// The last reply of at least [`LONG_REPLY_BYTES`].
@@ -189,6 +191,10 @@ pub fn judge(facts: &Facts, incidents: &[Incident], others: Option<Duration>) ->
     } else if has_waited {
         let waited = span(unanswered.max(latency));
         (Reason::Unknown, format!("the client got no answer for {waited}, and the member measured no stall"))
+    } else if cause == Some(Cause::Expiry) && facts.awaits_login {
+        let text =
+            "the client was connected, but did not log in: its credentials are missing, wrong or revoked";
+        (Reason::ClosedByMember, text.to_owned())
     } else if cause == Some(Cause::Client) {
         let text = format!(
             "the client or the network closed the connection {} after the last request",
@@ -238,6 +244,13 @@ mod tests {
         assert!(
             is_named(Cause::Client, 99) && !is_named(Cause::Client, 60) && !is_named(Cause::NotServing, 99)
         );
+    }
+
+    #[test]
+    fn a_missing_login_explains_an_expiry_unless_the_member_was_stalled() {
+        let revoked = Facts { awaits_login: true, silent: s(2), ..ended(Cause::Expiry) };
+        assert_eq!(judge(&revoked, &[], None).0, Reason::ClosedByMember);
+        assert_eq!(with(&revoked, IncidentKind::Processor, 70, 100), Reason::MemberStalled);
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 40] = [
+pub const MUTANTS: [&str; 44] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -44,6 +44,10 @@ pub const MUTANTS: [&str; 40] = [
     "mark-over-gap",
     "idle-sync",
     "deposed-sync",
+    "early-vote",
+    "reused-confirmation",
+    "learner-confirms",
+    "sync-before-first-commit",
     "barrier-asked-once",
     "endless-lease",
     "hasty-expiry",

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use zke_admin::follow::FollowStatus;
+use zke_admin::insight::SwapStage;
 use zke_admin::leader_change::LeaderChange;
 use zke_api::{RecoveryPoint, RecoveryState};
 
@@ -60,6 +61,8 @@ pub struct Row {
     pub problem: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swap: Option<SwapStage>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -112,6 +115,9 @@ impl Overview {
         let serving =
             format!("{} of {asked} members {task}", self.members.iter().filter(|row| row.serves()).count());
         let operation = self.operator.as_ref().and_then(|operator| operator.operation.as_deref());
+        let [swapping, handing_back, handed_back] =
+            [SwapStage::Waiting, SwapStage::HandingBack, SwapStage::HandedBack]
+                .map(|stage| self.members.iter().filter(|row| row.swap == Some(stage)).count());
         let (style, mut text) = match self.health {
             Health::Healthy => (GOOD, format!("is healthy: {serving}")),
             Health::Degraded => (DOUBTFUL, format!("is degraded: {serving}")),
@@ -121,6 +127,16 @@ impl Overview {
             Health::Unavailable if count(State::NotServing) == 0 => {
                 (BAD, "is unavailable: no member answers".to_owned())
             }
+            Health::Unavailable if handed_back == all => {
+                (DOUBTFUL, "has handed its data back: start ZooKeeper".to_owned())
+            }
+            Health::Unavailable if handing_back + handed_back > 0 => {
+                (DOUBTFUL, format!("is in a hand-back: {handed_back} of {asked} members have finished"))
+            }
+            Health::Unavailable if swapping > 0 => (
+                DOUBTFUL,
+                format!("is in a swap, and ZooKeeper may still serve: {swapping} of {asked} members wait"),
+            ),
             Health::Unavailable if asked < all => (BAD, format!("may be unavailable: {serving}")),
             Health::Unavailable => (BAD, format!("has no quorum: {serving}")),
             Health::Hibernated => {

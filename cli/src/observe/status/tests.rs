@@ -54,6 +54,17 @@ fn healthy() {
 }
 
 #[test]
+fn a_swap_or_a_hand_back_is_not_reported_as_a_lost_quorum() {
+    let at = |stage| Ok(Summary { nodes: 5, swap: Some(stage), ..Summary::default() });
+    let text =
+        |answers: [_; 2]| compose(None, &answers.map(|it| (String::new(), it)), None, Timestamp::MIN).text();
+    let waiting = text([down(), at(SwapStage::Waiting)]);
+    assert!(waiting.contains("is in a swap") && !waiting.contains("znodes"), "{waiting}");
+    assert!(text([down(), at(SwapStage::HandedBack)]).contains("1 of 2 members have finished"));
+    assert!(text([SwapStage::HandedBack; 2].map(at)).contains("has handed its data back"));
+}
+
+#[test]
 fn a_member_lags() {
     expect("### A member lags", &members(4_812), reported(None));
 }

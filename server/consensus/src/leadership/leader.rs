@@ -50,6 +50,10 @@ pub(crate) async fn run<R: AsyncRuntime>(
 async fn wait_own_blank<R: AsyncRuntime>(core: &Core<R>) -> Option<u64> {
     loop {
         let term = core.raft.as_leader().ok()?.term();
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("sync-before-first-commit") && term > 1 {
+            return Some(term);
+        }
         let (applied, _) = core.replica.applied();
         if applied.is_some_and(|log_id| term_of(&log_id) == term) {
             return Some(term);

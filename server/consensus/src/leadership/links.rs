@@ -14,14 +14,14 @@ use tokio::sync::mpsc;
 use zke_tree::{MemberId, Origin};
 use zke_wire::SessionId;
 
-use super::appends::REFUSAL_PAUSE;
+use super::barriers::Confirmation;
 use super::inbox::Inbox;
 use super::{LEADING_REVIEW, Leadership};
 use crate::lease::LeaseRequests;
 use crate::proposals::proposer::Batch;
 use crate::replica::agreement::{DigestReport, Verdict};
 use crate::runtime::detach;
-use crate::transport::link_frame::{FromLeader, ToLeader};
+use crate::transport::link_frame::{BARRIERS_OPEN_MAX, FromLeader, ToLeader};
 use crate::transport::peer::FrameStream;
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.
@@ -29,9 +29,6 @@ const QUORUM_PAUSE: Duration = Duration::from_millis(50);
 /// The time between two checks whether a member's history was compared, and the time after which its link is closed.
 const ADMISSION_POLL: Duration = Duration::from_millis(2);
 const ADMISSION_WAIT: Duration = Duration::from_millis(500);
-/// Maximum number of barriers in progress for one link. A member asks again only after it was answered, so there is
-/// usually one.
-const BARRIERS_OPEN_MAX: usize = 16;
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Serves the leader's end of a member's link.
@@ -73,6 +70,9 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.raise_apply_level(term);
         let outgoing = stream.outgoing.clone();
         send(&outgoing, FromLeader::Resume { next_sequence }).await?;
+        if origin.member != self.core.member.id() {
+            send(&outgoing, FromLeader::TakesVotes).await?;
+        }
         // A batch can wait for several commits, which is longer than a lease lasts.
         let inbox = Inbox::default();
         tokio::select! {
@@ -147,11 +147,12 @@ impl<R: AsyncRuntime> Leadership<R> {
                 ToLeader::Propose { first_sequence, last_sequence, encoded } => {
                     inbox.add(Batch { first_sequence, last_sequence, encoded });
                 }
-                ToLeader::Barrier { id } => {
+                ToLeader::Barrier { id, vote } => {
+                    let confirmation = vote.map(|vote| Confirmation { sender: origin, vote });
                     let Ok(permit) = barriers.clone().acquire_owned().await else { return Ok(()) };
                     let (leadership, outgoing) = (self.clone(), stream.outgoing.clone());
                     detach::<R>(async move {
-                        if let Some(index) = leadership.barrier_of(term, &outgoing).await {
+                        if let Some(index) = leadership.barrier_of(term, confirmation, &outgoing).await {
                             let _ = send(&outgoing, FromLeader::BarrierAt { id, index }).await;
                         }
                         drop(permit);
@@ -210,23 +211,6 @@ impl<R: AsyncRuntime> Leadership<R> {
             return true;
         }
         self.core.raft.server_metrics().borrow_watched().membership_config.get_node(&member.0).is_some()
-    }
-
-    /// Returns the index of a read barrier for a member. If the quorum was silent for a moment, the request is
-    /// repeated, because the member waits for an answer as long as its link exists. Returns `None` when the term has
-    /// ended or the link is closed. The member then asks again over a new link.
-    async fn barrier_of(&self, term: u64, link: &mpsc::Sender<Bytes>) -> Option<u64> {
-        while self.core.leads(term) && !link.is_closed() {
-            if let Some(index) = self.core.barrier_index().await {
-                return Some(index);
-            }
-            #[cfg(feature = "fault")]
-            if zke_tree::fault::is_on("barrier-asked-once") {
-                return None;
-            }
-            R::sleep(REFUSAL_PAUSE).await;
-        }
-        None
     }
 
     /// Compares the report of a member with those of the others.

@@ -14,6 +14,7 @@ use crate::history::History;
 use crate::lease::ServingLease;
 use crate::link::barriers::Barriers;
 use crate::membership::configuration::awaits_vote;
+use crate::membership::swap::Swap;
 use crate::replica::agreement::Divergence;
 use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
 use crate::runtime::latest::Latest;
@@ -66,10 +67,17 @@ pub enum NotServing {
          after ZooKeeper has run"
     )]
     HandingBack,
+    #[error(
+        "this server has handed its data back: when all have done so, start ZooKeeper. zkd serves again only after \
+         ZooKeeper has run"
+    )]
+    HandedBack,
     #[error("this server was removed from its ensemble, and its disk was retired: stop it, or add it again")]
     Retired,
     #[error("the state of this member differs from the majority's: its disk has to be replaced")]
     Diverged,
+    #[error("a swap is under way: this server has the files of ZooKeeper, and waits for the other servers")]
+    Swapping,
     #[error("this disk is blank and waits to be added to an ensemble")]
     Blank,
     #[error("the ensemble is starting or being restored, and does not accept any clients yet")]
@@ -98,6 +106,7 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     core: Arc<Core<R>>,
     history: Arc<History>,
     barriers: Arc<Barriers>,
+    swap: Option<Arc<Swap>>,
     lease: ServingLease,
     /// Notified by each check at which this member may serve. A lease can end and be renewed between two checks.
     renewed: Notify,
@@ -118,11 +127,17 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> ServingState<R> {
-    pub(crate) fn new(core: Arc<Core<R>>, history: Arc<History>, barriers: Arc<Barriers>) -> ServingState<R> {
+    pub(crate) fn new(
+        core: Arc<Core<R>>,
+        history: Arc<History>,
+        barriers: Arc<Barriers>,
+        swap: Option<Arc<Swap>>,
+    ) -> ServingState<R> {
         ServingState {
             core,
             history,
             barriers,
+            swap,
             lease: ServingLease::default(),
             renewed: Notify::new(),
             refused: Latest::default(),
@@ -162,7 +177,8 @@ impl<R: AsyncRuntime> ServingState<R> {
             return Some(NotServing::Fenced);
         }
         if self.core.member.is_handing_back() {
-            return Some(NotServing::HandingBack);
+            let is_done = self.swap.as_deref().is_some_and(Swap::has_handed_back);
+            return Some(if is_done { NotServing::HandedBack } else { NotServing::HandingBack });
         }
         if self.core.member.is_retired() {
             return Some(NotServing::Retired);
@@ -171,7 +187,8 @@ impl<R: AsyncRuntime> ServingState<R> {
             return Some(NotServing::Diverged);
         }
         if identity.ensemble.is_none() {
-            return Some(NotServing::Blank);
+            let is_swapping = self.swap.as_deref().is_some_and(Swap::has_offered_files);
+            return Some(if is_swapping { NotServing::Swapping } else { NotServing::Blank });
         }
         if self.has_quorum() {
             self.history.end_dispute();

@@ -12,6 +12,7 @@ pub(crate) mod way_in;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -64,7 +65,8 @@ pub enum SwapError {
     )]
     Overtaken,
     #[error(
-        "the data of this server belongs to Apache ZooKeeper: start ZooKeeper, or set zke.replaceZooKeeper=true again"
+        "the data of this server belongs to Apache ZooKeeper: start ZooKeeper, or set zke.replaceZooKeeper=true again \
+         (ZKD_ZKE_REPLACEZOOKEEPER in Compose)"
     )]
     NeedsSetting,
     #[error("the files of ZooKeeper have changed since they were checked: stop ZooKeeper on this server")]
@@ -90,6 +92,7 @@ pub struct Swap {
     /// What the other servers are told. It changes only after the step is durable.
     standing: Mutex<Standing>,
     keep: Persist,
+    has_offered_files: AtomicBool,
     /// The tree of the examined files, until the newest copy is chosen.
     pub(crate) tree: Mutex<Option<State>>,
     /// Why the next step is not possible yet.
@@ -101,7 +104,8 @@ pub struct Swap {
 impl Swap {
     /// Finishes the step that an earlier process has begun. Call this before the member starts.
     pub fn open(disk: &impl Disk, files: Arc<dyn OldFiles>) -> Result<Swap, SwapError> {
-        let (stored, standing) = (load(disk)?, resume(disk, &*files)?);
+        let stored = load(disk)?;
+        let standing = resume(disk, &*files, stored.unwrap_or_default())?;
         if stored != Some(standing) {
             save(disk, &standing)?;
         }
@@ -117,6 +121,7 @@ impl Swap {
             files,
             standing: Mutex::new(standing),
             keep: Box::new(move |standing| save(&disk, standing)),
+            has_offered_files: AtomicBool::new(false),
             tree: Mutex::default(),
             problem: Mutex::default(),
             woken: Notify::new(),
@@ -154,6 +159,15 @@ impl Swap {
         self.standing().files.condition == Condition::Intact
     }
 
+    /// Whether this process has [offered](Self::offer) files of ZooKeeper, and not an empty volume.
+    pub(crate) fn has_offered_files(&self) -> bool {
+        self.has_offered_files.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_handed_back(&self) -> bool {
+        self.standing().phase == Phase::HandedBack
+    }
+
     /// The last zxid of the export on which ZooKeeper has run, or 0.
     pub fn last_export(&self) -> Zxid {
         self.standing().export
@@ -169,6 +183,7 @@ impl Swap {
         } else if told.condition == Condition::Intact && (tree.is_none() || files.position != told.position) {
             return Err(SwapError::Withdrawn);
         }
+        self.has_offered_files.store(files.condition != Condition::Missing, Ordering::Relaxed);
         *self.tree.lock() = tree;
         Ok(())
     }
@@ -225,8 +240,8 @@ impl Swap {
 }
 
 /// Returns the standing with which a process begins.
-fn resume(disk: &impl Disk, files: &dyn OldFiles) -> Result<Standing, SwapError> {
-    let (stored, is_fenced) = (load(disk)?.unwrap_or_default(), files.is_fenced()?);
+fn resume(disk: &impl Disk, files: &dyn OldFiles, stored: Standing) -> Result<Standing, SwapError> {
+    let is_fenced = files.is_fenced()?;
     let has_data = has_ensemble(disk)?;
     let next = match stored.phase {
         Phase::HandedBack => {

@@ -7,19 +7,27 @@ use zke_tree::LogIndex;
 use zke_wire::SessionId;
 
 use crate::replica::agreement::DigestReport;
-use crate::types::codec::{DecodeError, Decoder, put_blob};
+use crate::types::RaftVote;
+use crate::types::codec::{DecodeError, Decoder, put_blob, put_vote};
+
+/// Maximum number of barriers in progress on one link. The leader of every release reads no further frame while it has
+/// more, not even a request for a lease.
+pub(crate) const BARRIERS_OPEN_MAX: usize = 16;
 
 /// [`FromLeader::Applied`] is encoded as the answer to a barrier with this id, which no request has. Members of earlier
 /// builds ignore such an answer, but log a warning for each frame of an unknown kind.
 const APPLIED_ID: u64 = u64::MAX;
+/// The same for [`FromLeader::TakesVotes`].
+const TAKES_VOTES_ID: u64 = u64::MAX - 1;
 
 /// Messages from a member to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToLeader {
     /// A batch for the log. Its origin is the sender of the hello.
     Propose { first_sequence: u64, last_sequence: u64, encoded: Bytes },
-    /// Requests an index at which the log contains every write that was acknowledged before.
-    Barrier { id: u64 },
+    /// Requests an index at which the log contains every write that was acknowledged before. With the vote that
+    /// the sender had after its syncs arrived, the request also counts as its confirmation of the leader.
+    Barrier { id: u64, vote: Option<RaftVote> },
     /// Requests a serving lease. `sent_ms` is a time of the sender's own clock, and is returned unchanged.
     Lease { sent_ms: u64, touched: Vec<SessionId> },
     /// Whether the sender is short of space on its volumes.
@@ -40,6 +48,8 @@ pub enum FromLeader {
         id: u64,
         index: u64,
     },
+    /// The leader can decode a request for a barrier that names a vote.
+    TakesVotes,
     /// The index that the leader has applied. It is part of all later grants on this link.
     Applied {
         index: u64,
@@ -64,9 +74,10 @@ impl ToLeader {
                 out.put_u64(*last_sequence);
                 put_blob(&mut out, encoded);
             }
-            ToLeader::Barrier { id } => {
+            ToLeader::Barrier { id, vote } => {
                 out.put_u8(1);
                 out.put_u64(*id);
+                vote.iter().for_each(|vote| put_vote(&mut out, vote));
             }
             ToLeader::Lease { sent_ms, touched } => {
                 out.put_u8(2);
@@ -99,7 +110,10 @@ impl ToLeader {
                 }
                 ToLeader::Propose { first_sequence, last_sequence, encoded: decoder.blob()? }
             }
-            1 => ToLeader::Barrier { id: decoder.u64()? },
+            1 => ToLeader::Barrier {
+                id: decoder.u64()?,
+                vote: if decoder.is_at_end() { None } else { Some(decoder.vote()?) },
+            },
             2 => {
                 let sent_ms = decoder.u64()?;
                 let count = decoder.count(8)?;
@@ -132,6 +146,7 @@ impl FromLeader {
                 out.put_u64(*id);
                 out.put_u64(*index);
             }
+            FromLeader::TakesVotes => return FromLeader::BarrierAt { id: TAKES_VOTES_ID, index: 0 }.encode(),
             FromLeader::Applied { index } => {
                 out.put_u8(1);
                 out.put_u64(APPLIED_ID);
@@ -156,6 +171,7 @@ impl FromLeader {
             0 => FromLeader::Resume { next_sequence: decoder.u64()? },
             1 => match (decoder.u64()?, decoder.u64()?) {
                 (APPLIED_ID, index) => FromLeader::Applied { index },
+                (TAKES_VOTES_ID, 0) => FromLeader::TakesVotes,
                 (id, index) => FromLeader::BarrierAt { id, index },
             },
             2 => FromLeader::LeaseGranted { sent_ms: decoder.u64()? },
@@ -175,7 +191,8 @@ mod tests {
     fn frames_survive_their_encoding() {
         let to_leader = [
             ToLeader::Propose { first_sequence: 3, last_sequence: 9, encoded: Bytes::from_static(b"batch") },
-            ToLeader::Barrier { id: 5 },
+            ToLeader::Barrier { id: 5, vote: None },
+            ToLeader::Barrier { id: 6, vote: Some(RaftVote::new_committed(3, 4)) },
             ToLeader::Lease { sent_ms: 77, touched: vec![SessionId(-4), SessionId(9)] },
             ToLeader::Space { low: true },
             ToLeader::State(DigestReport { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
@@ -187,6 +204,7 @@ mod tests {
             FromLeader::Resume { next_sequence: 1 },
             FromLeader::BarrierAt { id: 1, index: 2 },
             FromLeader::Applied { index: 2 },
+            FromLeader::TakesVotes,
             FromLeader::LeaseGranted { sent_ms: 3 },
             FromLeader::Diverged { index: LogIndex(512) },
         ];

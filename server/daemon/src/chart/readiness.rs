@@ -104,8 +104,8 @@ impl Readiness {
 
     /// Whether the pod is ready although its member does not serve.
     pub(crate) fn lets_update_pass(&self, status: &MemberStatus) -> bool {
-        let is_swapping =
-            self.awaits_swap.load(Relaxed) || status.serving == Serving::No(NotServing::HandingBack);
+        let is_swapping = self.awaits_swap.load(Relaxed)
+            || matches!(status.serving, Serving::No(NotServing::HandingBack | NotServing::HandedBack));
         is_swapping && !self.is_first()
             || lacks_quorum(status) && *self.finding.lock() == Finding::NobodyServes
     }
@@ -231,8 +231,8 @@ fn voters(status: &MemberStatus) -> usize {
 }
 
 fn lacks_quorum(status: &MemberStatus) -> bool {
-    use NotServing::{Blank, NoLeader, NoLease, NotYet};
-    matches!(status.serving, Serving::No(Blank | NotYet | NoLeader | NoLease))
+    use NotServing::{Blank, NoLeader, NoLease, NotYet, Swapping};
+    matches!(status.serving, Serving::No(Blank | Swapping | NotYet | NoLeader | NoLease))
 }
 
 /// Whether no quorum can run. A blank disk knows no voters, so any other server with data could be the only one.

@@ -29,7 +29,13 @@ pub struct Losses {
 impl fmt::Display for Losses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Losses { sessions, ttl_nodes, large_nodes, largest_bytes, counted_out, k8s_nodes, .. } = *self;
-        if sessions > 0 {
+        if sessions == 1 {
+            writeln!(
+                f,
+                "1 session ends, and its ephemeral nodes are deleted: zkd created it, and ZooKeeper does not know its \
+                 password. Its client must create a new session"
+            )?;
+        } else if sessions > 1 {
             writeln!(
                 f,
                 "{sessions} sessions end, and their ephemeral nodes are deleted: zkd created them, and ZooKeeper \

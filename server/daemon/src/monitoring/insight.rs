@@ -10,7 +10,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::to_string;
 use tokio::time::timeout;
-use zke_admin::insight::{Ending, InsightQuery, Peer, Progress, Session, SessionDetails, Sessions, Summary};
+use zke_admin::insight::{
+    Ending, InsightQuery, Peer, Progress, Session, SessionDetails, Sessions, Summary, SwapStage,
+};
 use zke_consensus::{MemberHandle, NotServing, Serving};
 use zke_front::clients::Clients;
 use zke_front::endings::Reason;
@@ -134,6 +136,12 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
         leader_changes: member.leader_changes(),
         follow: member.follow().map(|follow| report::status(&follow, paths)),
         following: status.serving == Serving::No(NotServing::Following),
+        swap: match status.serving {
+            Serving::No(NotServing::Swapping) => Some(SwapStage::Waiting),
+            Serving::No(NotServing::HandingBack) => Some(SwapStage::HandingBack),
+            Serving::No(NotServing::HandedBack) => Some(SwapStage::HandedBack),
+            _ => None,
+        },
     }
 }
 

@@ -144,7 +144,7 @@ pub async fn server(daemon: &Daemon) -> ServerView {
         approximate_data_size: state.approximate_data_size(),
         global_sessions: state.session_count() as u64,
         quorum_size: (!alone).then(|| voters(&status)),
-        pending_syncs: clients.barriers.waiting() as u64,
+        pending_syncs: clients.pending_syncs() as u64,
         disagreements: status.disagreements,
         open_files,
         max_open_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),

@@ -35,17 +35,22 @@ pub struct Worker {
 }
 
 impl Workers {
-    /// Starts the threads. For `send_queued`, see [`Relay::run`].
+    /// Starts the threads. Each runs the `task` for its relay.
     ///
     /// # Errors
     /// A system error if the limit on threads or file descriptors is reached.
-    pub fn start(send_queued: impl Fn() + Clone + Send + 'static) -> io::Result<Workers> {
-        Self::with_threads(count(), send_queued)
+    pub fn start<F: Future<Output = ()> + Send + 'static>(
+        task: impl Fn(Arc<Relay>) -> F,
+    ) -> io::Result<Workers> {
+        Self::with_threads(count(), task)
     }
 
-    fn with_threads(threads: usize, send_queued: impl Fn() + Clone + Send + 'static) -> io::Result<Workers> {
+    fn with_threads<F: Future<Output = ()> + Send + 'static>(
+        threads: usize,
+        task: impl Fn(Arc<Relay>) -> F,
+    ) -> io::Result<Workers> {
         let stop = CancellationToken::new();
-        let start = |_| Worker::start(stop.clone(), send_queued.clone());
+        let start = |_| Worker::start(stop.clone(), &task);
         let workers = (0..threads).map(start).collect::<io::Result<_>>()?;
         Ok(Workers { workers, _stop: stop.drop_guard() })
     }
@@ -68,7 +73,10 @@ fn count_for(cores: usize) -> usize {
 }
 
 impl Worker {
-    fn start(stop: CancellationToken, send_queued: impl Fn() + Send + 'static) -> io::Result<Arc<Worker>> {
+    fn start<F: Future<Output = ()> + Send + 'static>(
+        stop: CancellationToken,
+        task: impl Fn(Arc<Relay>) -> F,
+    ) -> io::Result<Arc<Worker>> {
         // Check for tasks woken by other threads at every second task. These are usually the relay, or a client whose
         // write was applied. With the default of every 31st task, writers had the longest waits while many clients were
         // reading.
@@ -81,7 +89,7 @@ impl Worker {
         };
         let runtime = runtime.on_thread_park(set_awake(false)).on_thread_unpark(set_awake(true)).build()?;
         let worker = Worker { runtime: runtime.handle().clone(), relay: Arc::clone(&relay) };
-        runtime.spawn(async move { relay.run(send_queued).await });
+        runtime.spawn(task(relay));
         Builder::new().name(NAME.to_owned()).spawn(move || runtime.block_on(stop.cancelled()))?;
         Ok(Arc::new(worker))
     }
@@ -99,7 +107,7 @@ mod tests {
 
     #[test]
     fn connections_are_balanced_over_threads_and_released_on_drop() {
-        let workers = Workers::with_threads(3, || ()).expect("threads can be started");
+        let workers = Workers::with_threads(3, |_| async {}).expect("threads can be started");
         let counts = || workers.workers.iter().map(Worker::connections).collect::<Vec<_>>();
         let mut places: Vec<_> = (0..counts().len() * 3).map(|_| workers.place()).collect();
         assert!(counts().iter().all(|count| *count == 3), "{:?}", counts());
@@ -118,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_task_spawned_on_a_worker_runs_on_a_client_thread() {
-        let workers = Workers::start(|| ()).expect("threads can be started");
+        let workers = Workers::start(|_| async {}).expect("threads can be started");
         let (sender, receiver) = mpsc::channel();
         workers
             .place()

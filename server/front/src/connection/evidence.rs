@@ -76,7 +76,7 @@ impl Connection {
         is_free
     }
 
-    pub(crate) fn evidence(&self, now: Duration) -> Evidence {
+    pub(crate) fn evidence(&self, now: Duration, awaits_login: bool) -> Evidence {
         let inner = self.inner.lock();
         let since = |moment: Option<Duration>| now.saturating_sub(moment.unwrap_or(now));
         let waits = inner.trace.has_unanswered || !inner.fifo.is_empty();
@@ -90,6 +90,7 @@ impl Connection {
             unanswered: since(waits.then_some(inner.trace.last_out)),
             latency: Duration::from_millis(inner.activity.last_latency_ms),
             long_reply: inner.trace.long_reply.clone(),
+            awaits_login,
         };
         Evidence::Connection(self.peer, facts)
     }

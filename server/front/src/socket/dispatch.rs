@@ -170,7 +170,7 @@ pub(super) fn handle<R: AsyncRuntime>(
         }
         Action::Sync { path } => {
             let Some(barrier) = connection.sync(arrival, path) else { return Ok(Some(Stop::NoMore)) };
-            clients.barriers.ask(connection, barrier);
+            clients.request_barrier(connection, barrier);
             return Ok(None);
         }
         Action::Auth { scheme, auth } => return Ok(authenticate(clients, connection, xid, &scheme, &auth)),

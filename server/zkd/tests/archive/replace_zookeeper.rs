@@ -81,6 +81,8 @@ fn servers_are_swapped_handed_back_and_swapped_again_with_all_writes_and_the_ses
             // The first server wins a tie, and lacks the next writes.
             launch_zkd(&mut members[0], &[SETTING]);
             members[0].wait_logged("do not run zkd yet: server.2", 1).unwrap();
+            members[0].wait_logged("a swap is under way", 1).unwrap();
+            assert!(!members[0].log().contains("is blank"));
             members[last].wait_serving().unwrap();
         }
         let (mut holder, granted) = connect(members[last].address, raw::new_session());
@@ -115,9 +117,10 @@ fn servers_are_swapped_handed_back_and_swapped_again_with_all_writes_and_the_ses
         check(&mut members, "/healed");
 
         hand_back(&members[0], "--timeout=1").failed("InvalidRequest", "--yes");
-        assert!(hand_back(&members[0], "--dry-run").message().contains("sessions end"));
+        assert!(hand_back(&members[0], "--dry-run").message().contains("ephemeral nodes are deleted"));
         hand_back(&members[0], "--yes").succeeded_without_artifact();
         hand_back(&members[last], "--yes").succeeded_without_artifact();
+        members[0].wait_logged("this server has handed its data back", 1).unwrap();
         expect_refusal(&mut members[0], &[], "start ZooKeeper");
         members.iter_mut().for_each(launch_zookeeper);
         check(&mut members, "/back");
@@ -150,6 +153,10 @@ fn what_is_known_in_advance_stops_the_first_server_while_the_others_serve() {
         "memory limit",
     );
     expect_refusal(&mut beside, &[SETTING], "keep the size");
+    let (epoch, content) = before.iter().find(|(path, _)| path.ends_with("currentEpoch")).unwrap();
+    fs::remove_file(epoch).unwrap();
+    expect_refusal(first, &[SETTING], "currentEpoch: check dataDir");
+    fs::write(epoch, content).unwrap();
     assert!(files(first) == before, "a refusal changes no file");
 
     let (log, mut bytes) = before.into_iter().rfind(|(path, _)| text(path).contains("/log.")).unwrap();

@@ -67,8 +67,8 @@ impl Server {
             while !daemon.clients.hub.is_serving() {
                 tokio::task::yield_now().await;
             }
-            let member = daemon.clients.member.clone();
-            let workers = Arc::new(Workers::start(move || member.send_queued()).unwrap());
+            let workers =
+                Arc::new(Workers::start(|relay| Arc::clone(&daemon.clients).run_thread(relay)).unwrap());
             let mut listeners = JoinSet::new();
             let mut listen = |protocol| {
                 let socket = sockets::bind_address(([127, 0, 0, 1], 0).into()).unwrap();

@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 40] = [
+const FINDS: [Find; 44] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -79,6 +79,14 @@ const FINDS: [Find; 40] = [
     ),
     find("idle-sync", "SEQ", 8),
     find_by_script("deposed-sync", "SEQ", "a_deposed_leader_answers_no_sync"),
+    find_by_script("early-vote", "SEQ", "syncs::a_sync_relies_on_no_vote_from_before_it"),
+    find_by_script("reused-confirmation", "SEQ", "syncs::a_confirmation_serves_only_its_own_request"),
+    find_by_script("learner-confirms", "SEQ", "syncs::a_learner_confirms_no_deposed_leader"),
+    find_by_script(
+        "sync-before-first-commit",
+        "SEQ",
+        "syncs::a_new_leader_answers_no_sync_before_its_first_commit",
+    ),
     find_by_script("barrier-asked-once", "LIVE", "a_read_barrier_is_retried_if_the_quorum_does_not_answer"),
     find_by_script("endless-lease", "SES", "a_partitioned_member_stops_serving_after_its_lease_expires"),
     find_by_script("hasty-expiry", "SES", "a_leader_without_quorum_acknowledgements_expires_no_session"),

@@ -3,6 +3,7 @@
 
 mod old_disks;
 mod stalls;
+mod syncs;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
