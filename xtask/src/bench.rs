@@ -88,7 +88,7 @@ pub struct Options {
     /// Run only this server, without a comparison.
     #[arg(long, value_enum)]
     only: Option<Product>,
-    /// Compare with this other build of zkd instead of ZooKeeper.
+    /// Compare with this other build of zkd instead of ZooKeeper, or with --pod instead of etcd.
     #[arg(long, value_name = "FILE", conflicts_with = "only", value_parser = |file: &str| std::fs::canonicalize(file))]
     baseline: Option<PathBuf>,
     /// Number of rounds. Each server runs once per round.

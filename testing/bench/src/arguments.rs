@@ -69,6 +69,14 @@ pub enum Op {
     Create,
     /// setData on a node that all connections watch. The operation ends with the last event.
     Watch,
+    /// Like `watch`, for a node with `--keys` children, which all connections list. A further child comes and goes.
+    List,
+    /// sync, and then getData on a random node.
+    Sync,
+    /// Open a session, read a random node, and close the session.
+    Visit,
+    /// Wait for a lock that all connections compete for, and release it.
+    Lock,
     /// Open each connection's session once, and keep it idle. Measures until all are open.
     Open,
     /// One client that alternates setData and getData, and pauses for 2 ms after each reply.

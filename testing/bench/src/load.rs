@@ -75,6 +75,13 @@ impl Load {
         Ok((!self.window.is_over(due.max(now))).then_some(due))
     }
 
+    /// Counts an operation that consists of several requests.
+    pub fn completed(&self, due: Instant, now: Instant) {
+        if self.window.contains(now) {
+            self.tally.borrow_mut().answered(now - due);
+        }
+    }
+
     pub fn answered(&self, asked: Pending, due: Instant, now: Instant) {
         let (mut tally, is_write) = (self.tally.borrow_mut(), !matches!(asked, Pending::Get { .. }));
         tally.writes += u64::from(is_write);

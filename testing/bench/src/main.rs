@@ -12,6 +12,7 @@ mod open_files;
 mod outcome;
 mod processes;
 mod quiet;
+mod recipes;
 mod requests;
 mod schedule;
 mod sessions;
@@ -45,7 +46,8 @@ async fn run(arguments: &Arguments) -> anyhow::Result<String> {
         }
         _ if arguments.etcd => anyhow::bail!("--etcd needs the operation set, get or mixed"),
         Op::Set | Op::Get | Op::Mixed | Op::Create => serde_json::to_string(&requests::run(arguments).await?),
-        Op::Watch => serde_json::to_string(&watch::run(arguments).await?),
+        Op::Sync | Op::Visit | Op::Lock => serde_json::to_string(&recipes::run(arguments).await?),
+        Op::Watch | Op::List => serde_json::to_string(&watch::run(arguments).await?),
         Op::Open => serde_json::to_string(&sessions::run(arguments).await?),
         Op::Quiet => serde_json::to_string(&quiet::run(arguments).await?),
         Op::Fill => serde_json::to_string(&nodes::fill(arguments).await?),

@@ -18,7 +18,7 @@ use crate::workload::{Pending, Workload};
 
 pub async fn run(arguments: &Arguments) -> Result<Measurement> {
     let (workload, targets) = (Workload::new(arguments), arguments.targets());
-    timeout(PATIENCE, prepare(&workload, &targets[0])).await.context("making the nodes took too long")??;
+    prepare(&workload, &targets[0]).await?;
     let connections = open_all(&targets, arguments.connections.get(), arguments.window.get()).await?;
     Load::measure(arguments, workload, connections, drive).await
 }
@@ -66,7 +66,11 @@ async fn drive(load: &Load, number: usize, mut connection: Connection) -> Result
 }
 
 /// Creates the nodes, unless an earlier run has done so.
-async fn prepare(workload: &Workload, server: &Target) -> Result<()> {
+pub async fn prepare(workload: &Workload, server: &Target) -> Result<()> {
+    timeout(PATIENCE, create_nodes(workload, server)).await.context("making the nodes took too long")?
+}
+
+async fn create_nodes(workload: &Workload, server: &Target) -> Result<()> {
     let mut connection = open_one(server, nodes::WINDOW).await?;
     let last = workload.last_node().context("there are no nodes to make")?;
     if call(&mut connection, &last).await?.is_err() {

@@ -105,8 +105,11 @@ pub fn of(options: &Options) -> Plan {
     let reference = if options.baseline.is_some() { Product::Baseline } else { Product::ZooKeeper };
     let is_alone = parts == [Part::LargeState] && reference == Product::ZooKeeper;
     let only = options.only.or(is_alone.then_some(Product::Zkd));
-    let etcd = (options.pod && reference == Product::ZooKeeper).then_some(Product::Etcd);
-    let all = [Some(reference), etcd, Some(Product::Zkd)].into_iter().flatten().collect();
+    let all = match (options.pod, reference) {
+        (true, Product::Baseline) => vec![Product::ZooKeeper, Product::Baseline, Product::Zkd],
+        (true, _) => vec![Product::ZooKeeper, Product::Etcd, Product::Zkd],
+        (false, _) => vec![reference, Product::Zkd],
+    };
     Plan {
         products: only.map_or(all, |only| vec![only]),
         reference,

@@ -18,6 +18,7 @@ use zke_kit::progress::Progress;
 
 pub use self::case::Case;
 use self::case::Case::*;
+use self::case::PATTERNS;
 use self::members::Members;
 use self::results::{Results, Run};
 use self::setup::MEMBERS;
@@ -39,7 +40,7 @@ pub fn measure(setup: &Setup, options: &Options, plan: &Plan, progress: &Progres
     let mut ensembles = Vec::new();
     for &product in &plan.products {
         progress.step(&format!("start and warm up {}", product.name()), |_| {
-            let members = Members::start(setup, options, product, "")?;
+            let members = Members::start(setup, options, product, MEMBERS, "")?;
             results.warm_ups.push(warm_up(&members, plan)?);
             ensembles.push(members);
             Ok(())
@@ -49,20 +50,31 @@ pub fn measure(setup: &Setup, options: &Options, plan: &Plan, progress: &Progres
         let cases = Vec::from_iter(cases.iter().copied().filter(|case| case.runs(&options.cases)));
         if cases.is_empty() { Ok(()) } else { rounds(ensembles, &cases, plan, results, progress) }
     };
-    rounds(&ensembles, &[Unlimited, Highest, Lone, AtFollower, Ten, Thousand], &mut results)?;
+    rounds(&ensembles, &[Highest, Lone, AtFollower, Two], &mut results)?;
     let highest = |product: &Product| median(results.of(*product, Highest).map(|run| run.measured.ops_per_s));
     let slowest = plan.products.iter().filter_map(highest).reduce(f64::min);
     results.fixed_rate = (slowest.unwrap_or_default() / 2.0).ceil() as u32;
     rounds(&ensembles, &[Fixed, Writes, TenOfKb], &mut results)?;
-    // Large values come last, because they make the snapshots and etcd's history larger.
-    rounds(&ensembles, &[LargeWrites, Burst, TenAfterBurst, LoneAfterBurst], &mut results)?;
-    ensembles.clear();
+    // Large values come late, because they make the snapshots and etcd's history larger.
+    rounds(&ensembles, &[Burst, TenAfterBurst], &mut results)?;
+    ensembles.retain(|members| members.product != Product::Etcd);
+    rounds(&ensembles, &PATTERNS, &mut results)?;
+    let mut singles = Vec::new();
+    for product in
+        ensembles.into_iter().map(|members| members.product).filter(|_| Single.runs(&options.cases))
+    {
+        singles.push(progress.step(&format!("start a single {}", product.name()), |_| {
+            Members::start(setup, options, product, 1, "")
+        })?);
+    }
+    rounds(&singles, &[Single], &mut results)?;
+    singles.clear();
     let takes_snapshots = |product: &&Product| {
         matches!(product, Product::Zkd | Product::Baseline) && Snapshots.runs(&options.cases)
     };
     for &product in plan.products.iter().filter(takes_snapshots) {
         let members = progress.step(&format!("create a large tree in {}", product.name()), |_| {
-            let members = Members::start(setup, options, product, ENDLESS_SNAPSHOTS)?;
+            let members = Members::start(setup, options, product, MEMBERS, ENDLESS_SNAPSHOTS)?;
             members.fill(plan).map(|()| members)
         })?;
         rounds(&[members], &[Snapshots], &mut results)?;
@@ -79,7 +91,7 @@ fn warm_up(members: &Members<'_>, plan: &Plan) -> Result<WarmUp> {
         begun.elapsed() >= if warm_up::is_steady(cpu_us) { shortest } else { 2 * plan.warm_up_limit }
     };
     while !is_done(&cpu_us) {
-        for case in [Unlimited, Writes] {
+        for case in [Highest, Writes] {
             members.load(case, 0, Duration::ZERO, (shortest / 12).max(plan.ramp))?;
         }
         cpu_us.push(members.load(Lone, 0, Duration::ZERO, 2 * plan.ramp)?.server_cpu_us_per_op);
@@ -95,6 +107,14 @@ fn rounds(
     results: &mut Results,
     progress: &Progress,
 ) -> Result<()> {
+    // The warm-up has no patterns, and a JVM compiles only the code that runs.
+    for members in ensembles.iter().filter(|members| members.product == Product::ZooKeeper) {
+        for &case in cases.iter().filter(|case| PATTERNS.contains(case) || **case == Single) {
+            progress.step(&format!("warm up {case:?}"), |_| {
+                members.load(case, 0, Duration::ZERO, plan.warm_up_limit / 12)
+            })?;
+        }
+    }
     for round in 1..=plan.rounds {
         for members in ensembles {
             progress.step(&format!("round {round} of {}: {cases:?}", members.product.name()), |_| {

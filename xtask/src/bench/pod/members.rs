@@ -1,4 +1,4 @@
-//! Three members of any product, with TLS, slow volumes and a CPU limit, which reach each other over the slow network.
+//! The members of any product, with TLS, slow volumes and a CPU limit, which reach each other over the slow network.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -14,7 +14,7 @@ use zke_kit::server::Server;
 
 use super::case::{Case, First};
 use super::cpu_limit::Group;
-use super::setup::{FAR, MEMBERS, Setup};
+use super::setup::{FAR, Setup};
 use crate::bench::plan::Plan;
 use crate::bench::{FILL_LIMIT, LOAD_LIMIT, Options, SETTINGS};
 use crate::servers::{self, Product, Programs};
@@ -40,9 +40,15 @@ struct Ports {
 }
 
 impl<'a> Members<'a> {
-    /// Starts the members, with this additional line in `zoo.cfg`.
-    pub fn start(setup: &'a Setup, options: &Options, product: Product, setting: &str) -> Result<Self> {
-        let free = free_ports(4 * usize::from(MEMBERS))?;
+    /// Starts `count` members, with this additional line in `zoo.cfg`.
+    pub fn start(
+        setup: &'a Setup,
+        options: &Options,
+        product: Product,
+        count: u8,
+        setting: &str,
+    ) -> Result<Self> {
+        let free = free_ports(4 * usize::from(count))?;
         let named =
             |&[clients, peers, elections, status]: &[u16; 4]| Ports { clients, peers, elections, status };
         let all: Vec<_> = free.as_chunks().0.iter().map(named).collect();
@@ -114,7 +120,7 @@ impl<'a> Members<'a> {
             .arg("--ca")
             .arg(self.setup.folder.join("ca.crt"))
             .args((self.product == Product::Etcd).then_some("--etcd"));
-        for (server, ports) in self.members.iter().cycle().skip(first).take(MEMBERS.into()) {
+        for (server, ports) in self.members.iter().cycle().skip(first).take(self.members.len()) {
             program = program
                 .args([format!("--server=127.0.0.1:{}", ports.clients), format!("--pid={}", server.pid()?)]);
         }
@@ -125,7 +131,7 @@ impl<'a> Members<'a> {
     fn leader(&self) -> Result<usize> {
         let leads = |(server, _): &(Server, Ports)| match self.product {
             Product::Etcd => etcd_leads(server),
-            _ => server.mode().map(|mode| mode == "leader"),
+            _ => server.mode().map(|mode| mode == "leader" || mode == "standalone"),
         };
         let begun = Instant::now();
         loop {

@@ -18,33 +18,40 @@ use crate::servers::Product;
 type Row = (&'static str, Case, fn(&Run) -> f64);
 
 const RATE: fn(&Run) -> f64 = |run| run.measured.ops_per_s;
+const CPU: fn(&Run) -> f64 = |run| run.measured.server_cpu_us_per_op;
+const P50: fn(&Run) -> f64 = |run| run.measured.p50_ms;
 
-const ROWS: [Row; 25] = [
+const ROWS: [Row; 30] = [
     ("half a core: 256 clients, 10 % writes, per second", Case::Highest, RATE),
-    ("… CPU per request, µs", Case::Highest, |run| run.measured.server_cpu_us_per_op),
+    ("… CPU per request, µs", Case::Highest, CPU),
     ("… memory of all members, MiB", Case::Highest, |run| run.measured.memory.now_mib),
     ("… throttled periods, %", Case::Highest, |run| run.throttled_percent),
     ("the same at the fixed rate, per second", Case::Fixed, RATE),
     ("… p50 of writes, ms", Case::Fixed, |run| run.measured.write_p50_ms),
     ("… p99 of writes, ms", Case::Fixed, |run| run.measured.write_p99_ms),
-    ("… throttled periods, %", Case::Fixed, |run| run.throttled_percent),
     ("… p99 of writes during snapshots, ms", Case::Snapshots, |run| run.measured.write_p99_ms),
     ("256 writers, per second", Case::Writes, RATE),
-    ("32 writers of 10 kB, per second", Case::LargeWrites, RATE),
-    ("… disk bytes per write and member", Case::LargeWrites, |run| run.disk_bytes_per_write),
-    ("no CPU limit: 256 clients, 10 % writes, per second", Case::Unlimited, RATE),
-    ("1 writer at the leader, per second", Case::Lone, RATE),
-    ("… p50, ms", Case::Lone, |run| run.measured.p50_ms),
-    ("… CPU per write, µs", Case::Lone, |run| run.measured.server_cpu_us_per_op),
-    ("1 writer at a follower: p50, ms", Case::AtFollower, |run| run.measured.p50_ms),
-    ("10 writers, per second", Case::Ten, RATE),
+    ("no CPU limit: 1 writer at the leader, p50, ms", Case::Lone, P50),
+    ("1 writer at a follower, p50, ms", Case::AtFollower, P50),
+    ("2 writers, per second", Case::Two, RATE),
+    ("… CPU per write, µs", Case::Two, CPU),
     ("10 writers of 1 kB, per second", Case::TenOfKb, RATE),
-    ("1,000 writes per second: p50, ms", Case::Thousand, |run| run.measured.write_p50_ms),
-    ("… p99, ms", Case::Thousand, |run| run.measured.write_p99_ms),
+    ("9 clients sync and read, per second", Case::Sync, RATE),
+    ("… CPU for both, µs", Case::Sync, CPU),
+    ("… 1 client at a follower, p50, ms", Case::SyncAtFollower, P50),
+    ("9 clients connect, read and close, per second", Case::Visits, RATE),
+    ("… p50, ms", Case::Visits, P50),
+    ("9 clients compete for a lock, turns per second", Case::Lock, RATE),
+    ("… CPU per turn, µs", Case::Lock, CPU),
+    ("the same on a single server, turns per second", Case::Single, RATE),
+    ("… memory, MiB", Case::Single, |run| run.measured.memory.now_mib),
+    ("150 watchers list 500 children, changes per second", Case::Registry, RATE),
+    ("… CPU per change, µs", Case::Registry, CPU),
+    ("150 watchers read 20 kB, changes per second", Case::Configuration, RATE),
+    ("… CPU per change, µs", Case::Configuration, CPU),
     ("a burst: 32 writers of 100 kB, per second", Case::Burst, RATE),
     ("… disk bytes per write and member", Case::Burst, |run| run.disk_bytes_per_write),
     ("after it: 10 writers of 1 kB, per second", Case::TenAfterBurst, RATE),
-    ("after it: 1 writer of 20 kB, per second", Case::LoneAfterBurst, RATE),
 ];
 
 #[derive(Serialize)]
