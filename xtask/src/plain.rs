@@ -55,7 +55,7 @@ impl Plain<'_> {
 
     /// Starts the members that do not run. Returns a description of the ensemble for the user.
     pub fn up(&self, progress: &Progress) -> Result<String> {
-        let addresses = progress.step("three members serve", |_| match self.running()? {
+        let addresses = progress.step("start three members", |_| match self.running()? {
             Some(addresses) => restart_killed(&addresses).map(|()| addresses),
             None => self.start(),
         })?;

@@ -188,14 +188,19 @@ fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Writes the variables for a shell. Kubectl, Helm and zke may be installed only for this project, so a
+/// Writes the variables for a shell. Kubectl, Helm, zke and zkd may be installed only for this project, so a
 /// folder with links to them is added to PATH.
 fn write_env(checkout: &Checkout, access: &Access, hosts: &str) -> Result<()> {
     let links = checkout.links();
     fs::create_dir_all(&links).with_context(|| format!("create {}", links.display()))?;
-    let zke = quick::output(checkout).join(COMMAND_LINE);
-    let programs =
-        [("kubectl", access.kubectl.program()), ("helm", &access.helm), ("zke", &zke), ("kubectl-zke", &zke)];
+    let [zke, zkd] = [COMMAND_LINE, SERVER].map(|program| quick::output(checkout).join(program));
+    let programs = [
+        ("kubectl", access.kubectl.program()),
+        ("helm", &access.helm),
+        ("zke", &zke),
+        ("kubectl-zke", &zke),
+        ("zkd", &zkd),
+    ];
     for (name, program) in programs {
         let link = links.join(name);
         if fs::read_link(&link).is_ok_and(|before| before == program) {
@@ -221,7 +226,7 @@ fn closing_message(session: &str, table: &str) -> String {
 {table}
 
 Go on with:
-  source target/local/env    # zke, kubectl, helm and ZK_HOSTS for this shell
+  source target/local/env    # zke, zkd, kubectl, helm and ZK_HOSTS for this shell
   kubectl get zke,pods
   zke status
   cargo xtask test           # run the tests

@@ -117,11 +117,11 @@ impl Cluster {
         }
         let pid = self.wait_for_first_process()?;
         host_link::ensure(pid)?;
-        progress.step("API server answers", |_| self.wait_for_api())?;
+        progress.step("wait for the API server", |_| self.wait_for_api())?;
         self.kubectl().apply(STORAGE).context("set up the storage classes")?;
         let pause = Image::pause(&machine.programs.join(PAUSE))?;
         self.import(&pause)?;
-        progress.step("three nodes are Ready", |step| self.wait_for_nodes(step))
+        progress.step("wait for three nodes", |step| self.wait_for_nodes(step))
     }
 
     /// Ends all processes of the cluster and removes what it created. Logs are kept until the next

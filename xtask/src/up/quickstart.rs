@@ -70,7 +70,7 @@ impl Access {
 
     /// Waits until the ensemble is Ready. On failure, prints diagnostic information.
     pub fn wait_until_ready(&self, progress: &Progress) -> Result<()> {
-        let ready = progress.step("zke/quickstart is Ready", |step| self.poll(step));
+        let ready = progress.step("wait for the ensemble quickstart", |step| self.poll(step));
         if ready.is_err() {
             self.explain(progress);
         }
