@@ -15,7 +15,7 @@ use zke_cluster::image::{Archive, Image};
 use zke_kit::checkout::Checkout;
 use zke_kit::progress::Progress;
 
-pub use compile::{Architecture, Profile, compile};
+pub use compile::{Architecture, Profile, Symbols, compile, compile_programs};
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -80,7 +80,8 @@ pub fn write(checkout: &Checkout, options: &Options, progress: &Progress) -> Res
         return dockerfile::check(checkout, progress);
     }
     let images = if options.kerberos {
-        vec![("zkd-kerberos", kerberos::describe(&kerberos::compile(checkout, options.profile, progress)?)?)]
+        let program = kerberos::compile(checkout, options.profile, Symbols::Strip, progress)?;
+        vec![("zkd-kerberos", kerberos::describe(&program)?)]
     } else {
         let Images { server, operator } = build(checkout, options.profile, progress)?;
         vec![(SERVER, server), (OPERATOR, operator)]

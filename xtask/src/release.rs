@@ -7,6 +7,7 @@ pub mod manifest;
 mod packages;
 pub mod publish;
 mod sbom;
+mod symbols;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 
 use crate::folder::Folder;
-use crate::image::{self, Architecture, OPERATOR, Profile, SERVER, VERSION, kerberos};
+use crate::image::{self, Architecture, OPERATOR, Profile, SERVER, Symbols, VERSION, kerberos};
 
 const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 const COMMAND_LINE: &str = "zke";
@@ -70,7 +71,8 @@ pub fn run(checkout: &Checkout, options: &Options, progress: &Progress) -> Resul
     manifest::write(checkout, REGISTRY, folder, progress)?;
     let for_macos = options.macos.as_ref().map_or(Ok(Vec::new()), |macos| built_on_a_mac(checkout, macos))?;
     install_programs(&packages::NEEDS, progress)?;
-    let builds = build(checkout, options, progress)?;
+    let mut builds = build(checkout, options, progress)?;
+    let _stripped = strip(checkout, &mut builds, folder, progress)?;
     progress.step("pack the images", |_| pack_images(&builds, folder))?;
     if options.kerberos {
         pack_kerberos(checkout, options.profile, folder, progress)?;
@@ -133,7 +135,14 @@ fn build(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<
     let build = |architecture: Architecture| {
         let folder = match &options.programs {
             Some(programs) => std::path::absolute(programs.join(architecture.name()))?,
-            None => image::compile(checkout, &PROGRAMS, architecture, options.profile, progress)?,
+            None => image::compile_programs(
+                checkout,
+                &PROGRAMS,
+                architecture,
+                options.profile,
+                Symbols::Keep,
+                progress,
+            )?,
         };
         for program in PROGRAMS.map(|program| folder.join(program)) {
             let bytes = fs::read(&program).with_context(|| format!("read {}", program.display()))?;
@@ -147,6 +156,23 @@ fn build(checkout: &Checkout, options: &Options, progress: &Progress) -> Result<
         })
     };
     architectures.into_iter().map(build).collect()
+}
+
+/// Packs the symbols, and points each build to stripped copies, which exist as long as the returned folders.
+fn strip(
+    checkout: &Checkout,
+    builds: &mut [Build],
+    folder: &Path,
+    progress: &Progress,
+) -> Result<Vec<Folder>> {
+    let strip = |build: &mut Build| {
+        let (programs, architecture) = (PROGRAMS.map(|name| build.folder.join(name)), build.architecture);
+        let stripped =
+            symbols::split(checkout, &programs, architecture, architecture.name(), folder, progress)?;
+        stripped.path().clone_into(&mut build.folder);
+        Ok(stripped)
+    };
+    builds.iter_mut().map(strip).collect()
 }
 
 /// Checks the programs of `--macos`.
@@ -183,8 +209,9 @@ fn pack_images(builds: &[Build], folder: &Path) -> Result<()> {
 
 fn pack_kerberos(checkout: &Checkout, profile: Profile, folder: &Path, progress: &Progress) -> Result<()> {
     let libraries = sbom::Libraries::list(checkout, Architecture::here()?.target(), &[kerberos::FEATURE])?;
-    let image =
-        labelled(kerberos::describe(&kerberos::compile(checkout, profile, progress)?)?, SERVER, &libraries);
+    let program = kerberos::compile(checkout, profile, Symbols::Keep, progress)?;
+    let stripped = symbols::split(checkout, &[program], Architecture::here()?, "kerberos", folder, progress)?;
+    let image = labelled(kerberos::describe(&stripped.path().join(SERVER))?, SERVER, &libraries);
     write(
         &folder.join(format!("{SERVER}-{VERSION}{}.oci.tar", kerberos::SUFFIX)),
         Archive::of_platforms(&[image])?.bytes,
@@ -200,6 +227,14 @@ fn labelled(image: Image, program: &str, libraries: &sbom::Libraries) -> Image {
         .label("licenses", env!("CARGO_PKG_LICENSE"))
         .text("licenses/LICENSE", include_str!("../../LICENSE"))
         .text(&format!("usr/share/sbom/{program}.cdx.json"), &libraries.sbom(program))
+}
+
+/// Begins the command that creates an archive. Without times and owners, the same files give the same archive.
+fn tar(archive: &Path) -> Program {
+    Program::new("tar")
+        .args(["--create", "--gzip", "--dereference", "--mtime=@0", "--owner=0", "--group=0", "--mode=755"])
+        .arg("--file")
+        .arg(archive)
 }
 
 fn write(file: &Path, content: impl AsRef<[u8]>) -> Result<()> {

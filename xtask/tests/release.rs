@@ -1,6 +1,6 @@
 //! Packs a release, publishes it to a registry on this machine, and pulls it again.
 //!
-//! The programs are only headers, because compiling them for two architectures would double the time of all tests.
+//! The programs are placeholders, because compiling them for two architectures would double the time of all tests.
 
 use std::fs;
 use std::path::Path;
@@ -100,6 +100,39 @@ fn a_release_can_be_pushed_and_pulled_for_both_architectures() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// A program that panics on its main thread or, with an argument, on another one.
+const PROBE: &str = "#[inline(never)] fn failing_function() { panic!() }
+    fn main() {
+        if std::env::args().len() == 1 { failing_function() }
+        std::thread::spawn(failing_function).join().ok();
+    }";
+
+#[test]
+#[ignore = "installs rpmbuild: cargo xtask test --only release"]
+fn the_packed_symbols_resolve_a_backtrace_of_a_stripped_program() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    fs::write(folder.path().join("probe.rs"), PROBE)?;
+    let script = r#"cd "$FOLDER"; architecture=$(dpkg --print-architecture); mkdir $architecture symbols
+        for program in zkd zke zke-operator; do cp probe $architecture/$program; done
+        (cd "$OLDPWD"; "$XTASK" release --architecture $architecture --programs "$FOLDER" --output "$FOLDER")
+        cmp probe $architecture/zkd
+        grep symbols- zkensemble-*/SHA256SUMS
+        tar -xf zkensemble-*/symbols-*-$architecture.tar.gz -C symbols
+        dpkg-deb --extract zkensemble-*/*.deb deb
+        export RUST_BACKTRACE=full
+        for argument in '' thread; do
+            deb/usr/bin/zkd $argument 2>backtrace || true
+            test $(grep -c failing_function backtrace) = 0
+            symbols/resolve.sh symbols/zkd.debug <backtrace | grep probe::failing_function
+        done
+        cp symbols/zkd.debug deb/usr/bin
+        deb/usr/bin/zkd 2>&1 | grep probe::failing_function"#;
+    let rustc = Program::new("rustc").args(["-O", "-Ctarget-feature=+crt-static", "-Cstrip=debuginfo"]);
+    rustc.arg(folder.path().join("probe.rs")).arg("--out-dir").arg(folder.path()).within(LIMIT).run()?;
+    let shell = Program::new("sh").args(["-exc", script]).within(LIMIT);
+    shell.env("FOLDER", folder.path()).env("XTASK", env!("CARGO_BIN_EXE_xtask")).run()
 }
 
 fn release(folder: &Path, machines: [(&str, u8); 2]) -> Result<()> {

@@ -49,6 +49,20 @@ impl Profile {
     }
 }
 
+/// Whether programs of the profile `dist` keep the names of their functions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Symbols {
+    Strip,
+    Keep,
+}
+
+impl Symbols {
+    /// The option of Cargo for one program. It does not affect other packages, so they are not compiled again.
+    pub(super) fn option(self, package: &str) -> Option<String> {
+        (self == Self::Keep).then(|| format!("--config=profile.dist.package.{package}.strip='debuginfo'"))
+    }
+}
+
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Architecture {
     Amd64,
@@ -122,8 +136,20 @@ pub fn compile(
     profile: Profile,
     progress: &Progress,
 ) -> Result<PathBuf> {
+    compile_programs(checkout, packages, architecture, profile, Symbols::Strip, progress)
+}
+
+/// Like [`compile`], and can keep the symbols.
+pub fn compile_programs(
+    checkout: &Checkout,
+    packages: &[&str],
+    architecture: Architecture,
+    profile: Profile,
+    symbols: Symbols,
+    progress: &Progress,
+) -> Result<PathBuf> {
     let build = |packages: &[&str], option: Option<(&str, &Path)>| {
-        compile_with(checkout, packages, architecture, profile, option, progress)
+        compile_with(checkout, packages, architecture, profile, symbols, option, progress)
     };
     if profile == Profile::Quick && architecture == Architecture::here()? {
         return quick::compile(checkout, packages, progress);
@@ -149,6 +175,7 @@ fn compile_with(
     packages: &[&str],
     architecture: Architecture,
     profile: Profile,
+    symbols: Symbols,
     option: Option<(&str, &Path)>,
     progress: &Progress,
 ) -> Result<PathBuf> {
@@ -160,6 +187,7 @@ fn compile_with(
         .args(["build", "--locked", "--profile", name, "--target", target, "--target-dir"])
         .arg(target_folder(checkout))
         .args(packages.iter().flat_map(|package| ["--package", package, "--bin", package]))
+        .args(packages.iter().filter_map(|package| symbols.option(package)))
         // Unlike RUSTFLAGS, this variable allows spaces in paths.
         .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
         .within(BUILD_LIMIT);

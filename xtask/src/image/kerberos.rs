@@ -11,7 +11,7 @@ use zke_kit::packages::install_programs;
 use zke_kit::progress::Progress;
 
 use super::compile::BUILD_LIMIT;
-use super::{Profile, SERVER, name, with_official_paths};
+use super::{Profile, SERVER, Symbols, name, with_official_paths};
 
 /// Follows the version in the tag.
 pub const SUFFIX: &str = "-kerberos";
@@ -26,7 +26,12 @@ const NEEDS: [(&str, &str); 3] = [
 const LIBRARIES: [&str; 5] = ["libc6", "libgcc-s1", "libkrb5-3", "libcom-err2", "libkeyutils1"];
 
 /// Compiles zkd, and returns its path.
-pub fn compile(checkout: &Checkout, profile: Profile, progress: &Progress) -> Result<PathBuf> {
+pub fn compile(
+    checkout: &Checkout,
+    profile: Profile,
+    symbols: Symbols,
+    progress: &Progress,
+) -> Result<PathBuf> {
     install_programs(&NEEDS, progress)?;
     let (options, folder): (&[&str], _) = match profile {
         // The whole workspace has the features of the tests' libraries, which are compiled already.
@@ -38,6 +43,7 @@ pub fn compile(checkout: &Checkout, profile: Profile, progress: &Progress) -> Re
         .args(["build", "--locked", FEATURE, "--bin", SERVER, "--target-dir"])
         .arg(&target)
         .args(options)
+        .args(symbols.option(SERVER))
         .env("CARGO_BUILD_BUILD_DIR", checkout.cargo_target())
         .within(BUILD_LIMIT);
     progress.step("build zkd with Kerberos", |step| {

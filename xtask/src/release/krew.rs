@@ -7,7 +7,7 @@ use anyhow::Result;
 use zke_kit::checkout::Checkout;
 use zke_kit::program::Program;
 
-use super::{Build, COMMAND_LINE, REPOSITORY, VERSION, write};
+use super::{Build, COMMAND_LINE, REPOSITORY, VERSION, tar, write};
 use crate::folder::Folder;
 
 /// Packs the builds of each operating system, which has the name that krew uses.
@@ -32,19 +32,7 @@ spec:
         let architecture = build.architecture.name();
         let archive = format!("{COMMAND_LINE}-{VERSION}-{system}-{architecture}.tar.gz");
         write(&scratch.path().join(&sbom), build.libraries.sbom(COMMAND_LINE))?;
-        // Without times and owners, the same files give the same archive.
-        let mut tar = Program::new("tar")
-            .args([
-                "--create",
-                "--gzip",
-                "--dereference",
-                "--mtime=@0",
-                "--owner=0",
-                "--group=0",
-                "--mode=755",
-                "--file",
-            ])
-            .arg(folder.join(&archive));
+        let mut tar = tar(&folder.join(&archive));
         for (source, file) in
             [(&*build.folder, COMMAND_LINE), (checkout.root(), "LICENSE"), (scratch.path(), &sbom)]
         {

@@ -137,7 +137,7 @@ pub fn restores(run: &Run<'_>) -> Result<()> {
 }
 
 pub fn kerberos(run: &Run<'_>) -> Result<()> {
-    let zkd = image::kerberos::compile(run.checkout, Profile::Dev, run.progress)?;
+    let zkd = image::kerberos::compile(run.checkout, Profile::Dev, image::Symbols::Strip, run.progress)?;
     run.clippy(&["--bin=zkd", image::kerberos::FEATURE])?;
     up::bare_cluster(run.checkout, run.progress)?.import(&image::kerberos::describe(&zkd)?)?;
     run.on_cluster(2)
