@@ -351,10 +351,13 @@ stages! {
         work: |run| run.in_groups(PROGRAMS_AT_A_TIME),
         ..SERVERS
     },
-    /// Extended: test real processes of zkd and zke: membership, backups, crashes, floods and the console.
+    /// Extended: test real processes of zkd and zke: membership, backups, crashes, floods and the console. Also run the
+    /// slowest seeds and unit tests.
     Processes: Row {
         group: Extended,
-        plain: &["zkd::members::", "zkd::archive::", "zkd::", "cli::", "flood::", "xtask::bench::", "xtask::plain::"],
+        plain: &["sim::random::no_seed_breaks_the_rules_for_old_disks",
+            "bin-zke-operator::ensemble::reconcile::tests::leftovers::a_field_that_is_removed",
+            "zkd::members::", "zkd::archive::", "zkd::", "cli::", "flood::", "xtask::bench::", "xtask::plain::"],
         work: |run| run.in_groups(PROGRAMS_AT_A_TIME),
         ..SERVERS
     },
