@@ -12,6 +12,10 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        # The oldest and the newest Kubernetes of docs/tasks/operator.md. Each is the default of that release of kind.
+        versions:
+        - {kubernetes: v1.30.0, kind: v0.23.0}
+        - {kubernetes: v1.36.1, kind: v0.32.0}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
@@ -20,13 +24,19 @@ jobs:
     - uses: ./.github/actions/prepare
     - uses: azure/setup-helm@v4
     - uses: helm/kind-action@v1
-      with: {install_only: true}
+      with:
+        install_only: true
+        version: ${{ matrix.versions.kind }}
+        kubectl_version: ${{ matrix.versions.kubernetes }}
     - name: Follow the install page
       run: |
         awk '/^## / { inside = /^## (On kind|The command line)/ } /^```$/ { code = 0 } inside && code && !/^minikube/; /^```sh/ { code = 1 }' \
           docs/getting-started/install.md > "$RUNNER_TEMP/steps"
         bash -ex "$RUNNER_TEMP/steps"
         test "$(zke get /hello)" = world
+        test "$(kubectl version --output json | jq -r .serverVersion.gitVersion)" = "$KUBERNETES"
+      env:
+        KUBERNETES: ${{ matrix.versions.kubernetes }}
     - if: failure()
       run: kubectl describe zke,pods --all-namespaces
     - name: Start the servers of Compose

@@ -101,6 +101,32 @@ jobs:
       env:
         GH_REPO: ${{ github.repository }}
         GH_TOKEN: ${{ github.token }}
+  # The only job that can sign. It runs no code of the repository or its dependencies.
+  attest:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions: {contents: read, packages: read, id-token: write, attestations: write}
+    steps:
+    - uses: actions/download-artifact@v5
+      with: {name: release, path: release}
+    - uses: actions/attest@v4
+      with: {subject-path: "release/*"}
+    - uses: docker/login-action@v3
+      with:
+        registry: ghcr.io
+        username: ${{ github.actor }}
+        password: ${{ github.token }}
+    # The push has compressed the layers, so the digests differ from those in the files.
+    - name: List the digests of the images
+      run: |
+        registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,} version=${GITHUB_REF_NAME#v}
+        for image in "zkd:$version" "zkd:$version-kerberos" "zke-operator:$version"; do
+          digest=$(skopeo inspect --raw "docker://$registry/$image" | sha256sum | cut -c-64)
+          echo "$digest  $registry/${image%:*}"
+        done > images.txt
+    - uses: actions/attest@v4
+      with: {subject-checksums: images.txt}
   # A job of its own has no login, and can be repeated without publishing again.
   pull:
     needs: publish
