@@ -198,7 +198,9 @@ impl Connection {
             self.answer(&mut inner, &mut asked, state, watches, ReplyLimits::of(usize::MAX));
             return;
         }
-        let cost = if inner.fifo.has_writes() {
+        let cost = if is_first {
+            reads::cost_at_once(&asked.read, state)
+        } else if inner.fifo.has_writes() {
             reads::cost_after_write(&asked.read, state)
         } else {
             reads::cost(&asked.read, state)

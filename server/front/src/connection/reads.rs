@@ -141,6 +141,17 @@ pub fn cost(read: &Read, state: &State) -> usize {
     more.saturating_add(read.path_bytes().saturating_mul(COST_OF_PATH_BYTE).max(COST_MIN))
 }
 
+/// Like [`cost`], for a read that no other one precedes. Its answer is postponed if it turns out to be long, so the names
+/// of a list need not be visited twice.
+pub fn cost_at_once(read: &Read, state: &State) -> usize {
+    match read {
+        Read::GetChildren { path, .. } => {
+            state.extent(path).children.saturating_mul(COST_OF_CHILD) + path.len() * COST_OF_PATH_BYTE
+        }
+        _ => cost(read, state),
+    }
+}
+
 /// Like [`cost`], for a read after a pending write. Any client may make a list of children or an ACL long before the
 /// read is answered, and the read cannot be postponed once a later write is proposed. Data may grow too, but need not
 /// be copied.
