@@ -19,6 +19,7 @@ use zke_kit::progress::Progress;
 pub use self::case::Case;
 use self::case::Case::*;
 use self::case::PATTERNS;
+use self::cpu_limit::Cpu;
 use self::members::Members;
 use self::results::{Results, Run};
 use self::setup::MEMBERS;
@@ -84,8 +85,9 @@ pub fn measure(setup: &Setup, options: &Options, plan: &Plan, progress: &Progres
 
 /// Runs the main workloads until the CPU time of a lone write is steady.
 fn warm_up(members: &Members<'_>, plan: &Plan) -> Result<WarmUp> {
+    members.limit(Cpu::Unlimited)?;
     let (begun, mut cpu_us) = (Instant::now(), Vec::new());
-    // A JVM compiles more slowly under a CPU limit, so it gets at least the usual limit of the warm-up.
+    // A JVM that started under a CPU limit compiles more slowly, so it gets at least the usual limit of the warm-up.
     let shortest = if members.product == Product::ZooKeeper { plan.warm_up_limit } else { Duration::ZERO };
     let is_done = |cpu_us: &[f64]| {
         begun.elapsed() >= if warm_up::is_steady(cpu_us) { shortest } else { 2 * plan.warm_up_limit }
@@ -111,6 +113,7 @@ fn rounds(
     for members in ensembles.iter().filter(|members| members.product == Product::ZooKeeper) {
         for &case in cases.iter().filter(|case| PATTERNS.contains(case) || **case == Single) {
             progress.step(&format!("warm up {case:?}"), |_| {
+                members.limit(Cpu::Unlimited)?;
                 members.load(case, 0, Duration::ZERO, plan.warm_up_limit / 12)
             })?;
         }
@@ -129,6 +132,7 @@ fn rounds(
 }
 
 fn run(members: &Members<'_>, case: Case, plan: &Plan, fixed_rate: u32) -> Result<Run> {
+    members.limit(case.cpu())?;
     let (bytes, periods) = (written_bytes()?, members.periods()?);
     let measure = if case.has_percentile() { 2 * plan.measure } else { plan.measure };
     let measured = members.load(case, fixed_rate, plan.ramp, measure)?;

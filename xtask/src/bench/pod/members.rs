@@ -13,7 +13,7 @@ use zke_kit::program::Program;
 use zke_kit::server::Server;
 
 use super::case::{Case, First};
-use super::cpu_limit::Group;
+use super::cpu_limit::{Cpu, Group};
 use super::setup::{FAR, Setup};
 use crate::bench::plan::Plan;
 use crate::bench::{FILL_LIMIT, LOAD_LIMIT, Options, SETTINGS};
@@ -77,7 +77,13 @@ impl<'a> Members<'a> {
         Ok(Members { product, setup, members, groups })
     }
 
-    /// Runs the load generator with the CPU limit of the case, and fails if a reply is wrong.
+    /// Changes the CPU limit. It waits until the members serve, because their first limit decides their numbers of threads.
+    pub fn limit(&self, cpu: Cpu) -> Result<()> {
+        self.leader()?;
+        self.groups.iter().try_for_each(|group| group.limit(cpu))
+    }
+
+    /// Runs the load generator, and fails if a reply is wrong.
     pub fn load(
         &self,
         case: Case,
@@ -85,7 +91,6 @@ impl<'a> Members<'a> {
         ramp: Duration,
         measure: Duration,
     ) -> Result<Measurement> {
-        self.groups.iter().try_for_each(|group| group.limit(case.cpu()))?;
         let words = case.arguments(fixed_rate);
         let words = format!("{words} --warm-up-ms {} --measure-ms {}", ramp.as_millis(), measure.as_millis());
         let output =
