@@ -99,7 +99,7 @@ fn abort_on_panic() {
         let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
         let name = thread.name().unwrap_or("<unnamed>");
         let report = match backtrace.status() {
-            BacktraceStatus::Captured => format!("thread '{name}' {panic}\n{backtrace}\n"),
+            BacktraceStatus::Captured => format!("thread '{name}' {panic}\n{backtrace:#}\n"),
             _ => format!("thread '{name}' {panic}\n"),
         };
         if name != workers::NAME {
