@@ -443,15 +443,22 @@ mod tests {
     fn docs_have_the_table() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/zoo-cfg-keys.md");
         let mut text = include_str!("keys.md").to_owned();
+        let mut rows: Vec<(&Effect, Vec<String>)> = Vec::new();
         for (key, effect) in KEYS.iter().filter(|(key, _)| *key != "zke.") {
+            let key = format!("`{key}{}`", if key.ends_with(['.', '_']) { "…" } else { "" });
+            match rows.iter_mut().find(|(other, _)| *other == effect) {
+                Some((_, keys)) => keys.push(key),
+                None => rows.push((effect, vec![key])),
+            }
+        }
+        for (effect, keys) in rows {
             let (here, why) = match effect {
                 Honoured => ("as in ZooKeeper", ""),
                 Differs(how) => ("differs", *how),
                 NotNeeded(why) => ("harmless", *why),
                 NotServed(why) => ("not supported", *why),
             };
-            let more = if key.ends_with(['.', '_']) { "…" } else { "" };
-            text.push_str(&format!("| `{key}{more}` | {here} | {why} |\n"));
+            text.push_str(&format!("| {} | {here} | {why} |\n", keys.join(", ")));
         }
         if std::env::var_os("UPDATE_DOCS").is_some() {
             fs::write(file, &text).unwrap();
