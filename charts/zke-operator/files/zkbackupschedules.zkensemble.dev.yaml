@@ -548,8 +548,8 @@ spec:
                 type: string
               verify:
                 description: |-
-                  Regular verification of the newest successful backup. A Job with the resources of a member loads its tree, as a
-                  restore would, and replays the archived log. The condition Verified has the result.
+                  Regular verification of the newest successful backup. A Job loads its tree, as a restore would, and replays the
+                  archived log. The condition Verified has the result.
                 nullable: true
                 properties:
                   interval:

@@ -95,8 +95,8 @@ pub struct ZkBackupScheduleSpec {
     pub log: Option<LogArchive>,
 }
 
-/// Regular verification of the newest successful backup. A Job with the resources of a member loads its tree, as a
-/// restore would, and replays the archived log. The condition Verified has the result.
+/// Regular verification of the newest successful backup. A Job loads its tree, as a restore would, and replays the
+/// archived log. The condition Verified has the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Verify {
     /// Time from the end of one verification to the start of the next. At least 10s.
