@@ -218,8 +218,7 @@ fn each_mutant_appears_in_the_sources_and_in_the_documentation() {
 }
 
 /// Parses a table row that starts with the name of a mutant. Returns the mutant, the check, the
-/// seed, and the script if there is one. The columns with the description and with the number of
-/// successful seeds are skipped.
+/// seed, and the script if there is one. The column with the description is skipped.
 fn row(line: &str) -> Option<[String; 4]> {
     let mut cells = line.split('|').map(str::trim);
     let (_, mutant, _does, oracle) = (cells.next()?, cells.next()?, cells.next()?, cells.next()?);
