@@ -17,6 +17,7 @@ use crate::leader_changes::LeaderChanges;
 use crate::member::Member;
 use crate::options::Options;
 use crate::proposals::Proposals;
+use crate::raft::barrier_starts::BarrierStarts;
 use crate::raft::message_batching::SharedFollowers;
 use crate::raft::round_trip::RoundTrip;
 use crate::raft::server_metrics::ServerMetrics;
@@ -43,6 +44,7 @@ pub(crate) struct Core<R: AsyncRuntime> {
     pub(crate) replica: Arc<Replica>,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) followers: SharedFollowers<R>,
+    barrier_starts: Arc<BarrierStarts<R>>,
     /// The round trip to the last leader other than this member. Elections assume that all voters are that far away.
     pub(crate) leader_round_trip: Mutex<RoundTrip>,
     pub(crate) leader_changes: Mutex<LeaderChanges>,
@@ -61,8 +63,8 @@ impl<R: AsyncRuntime> Core<R> {
         raft: Raft<TypeConfig<R>, StateMachine>,
         member: Arc<Member>,
         replica: Arc<Replica>,
-        proposals: Arc<Proposals>,
         followers: SharedFollowers<R>,
+        barrier_starts: Arc<BarrierStarts<R>>,
         flushes: Arc<Flushes>,
         options: Options,
     ) -> Core<R> {
@@ -70,9 +72,10 @@ impl<R: AsyncRuntime> Core<R> {
             server_metrics: ServerMetrics::of(raft.server_metrics()),
             raft,
             member,
+            proposals: replica.proposals.clone(),
             replica,
-            proposals,
             followers,
+            barrier_starts,
             leader_round_trip: Mutex::default(),
             leader_changes: Mutex::default(),
             clock: flushes.clock.clone(),
@@ -173,13 +176,17 @@ impl<R: AsyncRuntime> Core<R> {
             return Some(self.replica.applied_index());
         }
         // A leader without a quorum pauses its heartbeats, so that another one can be elected. A barrier must not send any.
-        let asked = LinearizerOption::new(Some(Duration::ZERO), self.has_recent_quorum());
+        let may_send = self.has_recent_quorum();
+        let asked = LinearizerOption::new(Some(Duration::ZERO), may_send);
         #[cfg(feature = "fault")]
         let impatient = asked.clone();
         let asked = asked.with_wait_timeout(BARRIER_WAIT);
         #[cfg(feature = "fault")]
         let asked = if zke_tree::fault::is_on("barrier-asked-once") { impatient } else { asked };
         let begun = R::Instant::now();
+        if may_send {
+            self.barrier_starts.announce();
+        }
         while begun.elapsed() < BARRIER_WAIT {
             let linearizer = self.raft.get_read_linearizer(asked.clone()).await.ok()?;
             if self.quorum_confirmed() >= Some(begun) {

@@ -1,5 +1,6 @@
 //! The adapters for openraft: its log, state machine and network, and the timing of messages.
 
+pub(crate) mod barrier_starts;
 pub(crate) mod followers;
 pub(crate) mod log_store;
 pub(crate) mod message_batching;

@@ -112,7 +112,7 @@ pub struct Replica {
     origin: Origin,
     newest_apply_level: u32,
     age: AgeClock,
-    proposals: Arc<Proposals>,
+    pub(crate) proposals: Arc<Proposals>,
     reports: Reports,
     observer: Arc<dyn Observer>,
     applied_index: AtomicU64,

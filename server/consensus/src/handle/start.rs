@@ -20,6 +20,7 @@ use crate::membership::promises::Promises;
 use crate::membership::swap::Swap;
 use crate::options::Options;
 use crate::proposals::Proposals;
+use crate::raft::barrier_starts::BarrierStarts;
 use crate::raft::followers::Followers;
 use crate::raft::log_store::LogStore;
 use crate::raft::network::Network;
@@ -138,7 +139,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         origin,
         newest_apply_level,
         AgeClock::new(setup.clock.clone()),
-        proposals.clone(),
+        proposals,
         setup.observer,
     ));
     let sole_member = Arc::new(SoleMember::default());
@@ -187,6 +188,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     );
     let repair = SnapshotRepair::new(snapshots.clone(), replica.clone());
     let confirm = Arc::new(Confirm::new());
+    let barrier_starts = Arc::new(BarrierStarts::new());
     let network = Network {
         member: member.clone(),
         history: history.clone(),
@@ -194,6 +196,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         addresses: addresses.clone(),
         unreachable_members: Arc::default(),
         followers: followers.clone(),
+        barrier_starts: barrier_starts.clone(),
         log_room: log_room.clone(),
         flushes: flushes.clone(),
         repair: Arc::new(repair),
@@ -216,7 +219,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         }
     };
     let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
-    let core = Arc::new(Core::new(raft, member, replica, proposals, followers, flushes, options));
+    let core = Arc::new(Core::new(raft, member, replica, followers, barrier_starts, flushes, options));
     if let Some(membership) = core.query(|state| state.membership_state.effective().clone()).await {
         addresses.start_from(&membership, origin.member, core.options.settings);
     }

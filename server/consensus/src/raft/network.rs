@@ -27,6 +27,7 @@ use self::comparison::Confirm;
 use self::heartbeats::Heartbeats;
 use crate::history::History;
 use crate::member::Member;
+use crate::raft::barrier_starts::BarrierStarts;
 use crate::raft::message_batching::SharedFollowers;
 use crate::runtime::detach;
 use crate::runtime::flushes::Flushes;
@@ -56,6 +57,7 @@ pub struct Network<R: AsyncRuntime> {
     pub(crate) addresses: Arc<Addresses<R>>,
     pub(crate) unreachable_members: Arc<UnreachableMembers>,
     pub(crate) followers: SharedFollowers<R>,
+    pub(crate) barrier_starts: Arc<BarrierStarts<R>>,
     pub(crate) log_room: Arc<LogRoom>,
     pub(crate) flushes: Arc<Flushes>,
     pub(crate) repair: Arc<SnapshotRepair<R>>,
@@ -75,6 +77,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             addresses: self.addresses.clone(),
             unreachable_members: self.unreachable_members.clone(),
             followers: self.followers.clone(),
+            barrier_starts: self.barrier_starts.clone(),
             log_room: self.log_room.clone(),
             flushes: self.flushes.clone(),
             repair: self.repair.clone(),
@@ -108,6 +111,7 @@ pub struct PeerClient<R: AsyncRuntime> {
     addresses: Arc<Addresses<R>>,
     unreachable_members: Arc<UnreachableMembers>,
     followers: SharedFollowers<R>,
+    barrier_starts: Arc<BarrierStarts<R>>,
     log_room: Arc<LogRoom>,
     flushes: Arc<Flushes>,
     repair: Arc<SnapshotRepair<R>>,

@@ -1,4 +1,4 @@
-//! Sends heartbeats to one member, several at a time if its answers are late.
+//! Sends heartbeats to one member, several at a time if its answers are late or a read barrier begins.
 //!
 //! openraft has one heartbeat in progress for each member, and refuses writes unless a quorum answers within the leader's
 //! lease. So it gets the next answer that arrives, also if that belongs to an earlier heartbeat. Read barriers, serving
@@ -27,6 +27,10 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(LEADER_LEASE_MS * 2 / 5)
 /// of 0.4.0 may have to wait for two flushes.
 const AGE_MAX: Duration = RESULT_DEADLINE.saturating_mul(2);
 
+/// The number of unanswered heartbeats at which a read barrier gets no heartbeat of its own. With more, it would save at
+/// most an eighth of a round trip.
+const OVERLAP_MAX: usize = 8;
+
 type Answer<R> = Rpc<R, AppendResult<TypeConfig<R>>>;
 
 /// The stream for heartbeats. It stays open, because opening one costs many times more than a heartbeat.
@@ -34,6 +38,8 @@ pub(super) struct Heartbeats<R: AsyncRuntime> {
     stream: FrameStream,
     /// When each unanswered heartbeat was sent. [`AGE_MAX`] limits their number.
     unanswered: VecDeque<R::Instant>,
+    /// Whether the last heartbeat was sent for a read barrier, before openraft asked for it.
+    is_ahead: bool,
 }
 
 impl<R: AsyncRuntime> PeerClient<R> {
@@ -49,7 +55,11 @@ impl<R: AsyncRuntime> PeerClient<R> {
             Some(heartbeats) => heartbeats,
             None => {
                 let opened = self.open_as_leader(StreamKind::Append, request.vote).await;
-                Heartbeats { stream: opened.map_err(unreachable::<R>)?, unanswered: VecDeque::new() }
+                Heartbeats {
+                    stream: opened.map_err(unreachable::<R>)?,
+                    unanswered: VecDeque::new(),
+                    is_ahead: false,
+                }
             }
         };
         let mut frame = codec::encode_append(&request);
@@ -81,14 +91,27 @@ impl<R: AsyncRuntime> Heartbeats<R> {
         }
         let now = R::Instant::now();
         let deadline = (now + RESULT_DEADLINE).min(*self.unanswered.front().unwrap_or(&now) + AGE_MAX);
+        // openraft now asks for the heartbeat of a barrier, which may be under way already.
+        let is_under_way = |sent: &R::Instant| self.is_ahead && client.barrier_starts.are_covered_by(*sent);
+        let mut under_way = self.unanswered.back().copied().filter(is_under_way);
+        let mut is_for_barrier = false;
         while R::Instant::now() < deadline {
-            let sent = R::Instant::now();
-            if self.stream.outgoing.try_send(heartbeat.clone()).is_ok() {
-                self.unanswered.push_back(sent);
-            }
-            if let Ok(answer) = R::timeout(REPEAT_INTERVAL, self.stream.incoming.recv()).await {
-                return self.record(client, answer.ok_or_else(closed::<R>)?);
-            }
+            let sent = under_way.take().unwrap_or_else(|| {
+                let sent = R::Instant::now();
+                if self.stream.outgoing.try_send(heartbeat.clone()).is_ok() {
+                    self.unanswered.push_back(sent);
+                    self.is_ahead = is_for_barrier;
+                }
+                sent
+            });
+            is_for_barrier = tokio::select! {
+                biased;
+                () = client.barrier_starts.next(), if self.unanswered.len() < OVERLAP_MAX => true,
+                answer = R::timeout_at(sent + REPEAT_INTERVAL, self.stream.incoming.recv()) => match answer {
+                    Ok(answer) => return self.record(client, answer.ok_or_else(closed::<R>)?),
+                    Err(_) => false,
+                },
+            };
         }
         Err(unreachable::<R>(io::ErrorKind::TimedOut.into()))
     }

@@ -56,6 +56,25 @@ fn overlapping_syncs_of_a_voter_take_one_round_trip_if_it_completes_the_quorum()
     }
 }
 
+/// Otherwise, a sync would take one and a half round trips on average, and up to two.
+#[test]
+fn a_sync_at_the_leader_does_not_wait_for_the_heartbeat_in_progress() {
+    for voters in [3, 5] {
+        world::run(0, move |world| async move {
+            let leader = world.start_with_session(voters).await;
+            world.network().set_distance(leader, Duration::from_millis(40));
+            let mut syncs = Vec::new();
+            for step in 0..20 {
+                syncs.push(sync(&world, leader));
+                if step >= 6 {
+                    assert!(syncs[step - 6].get().is_some(), "{voters} voters, step {step}, after 60 ms");
+                }
+                sleep_ms(&world, 10).await;
+            }
+        });
+    }
+}
+
 /// The answer to the first sync is under way when the second one arrives.
 #[test]
 fn a_sync_relies_on_no_vote_from_before_it() {
