@@ -178,6 +178,8 @@ fn a_snapshot_replaces_entries_of_a_later_term() {
         log.flush().expect("the disk works");
 
         outrun(&world, leader).await;
+        // A snapshot that is still due would end in the next term.
+        world.sleep(Duration::from_secs(5)).await;
         for member in [third, leader] {
             lead(&world, member).await;
         }
