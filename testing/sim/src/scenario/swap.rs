@@ -60,8 +60,28 @@ impl Site {
         let machine = self.random.random_range(self.machines());
         self.install(machine, Zkd).await;
         let folder = if self.random.random() { early_copy } else { Folder::default() };
+        let imported = self.folders.iter().filter_map(|folder| folder.lock().intact_position()).max();
+        let is_ahead = folder
+            .intact_position()
+            .zip(imported)
+            .is_some_and(|(own, other)| own > other && own.zxid != other.zxid);
         self.give_volume(machine, folder);
+        if is_ahead {
+            self.expect_refusal(machine).await;
+            self.install(machine, Zkd).await;
+            self.give_volume(machine, Folder::default());
+        }
         self.wait_for_zkd().await;
+    }
+
+    /// Checks a machine whose files have a write that the ensemble lacks. No file shows whether it was acknowledged.
+    async fn expect_refusal(&mut self, machine: usize) {
+        self.wait("the newer files are refused", |site| {
+            assert!(!site.folders[machine].lock().is_fenced, "MODEL: newer files of ZooKeeper are fenced");
+            let problem = site.world.process(machine).and_then(|it| it.clients.member.swap()?.problem());
+            problem.is_some_and(|problem| problem.contains("give this server an empty volume"))
+        })
+        .await;
     }
 
     async fn hand_back(&mut self) {

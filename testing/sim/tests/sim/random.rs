@@ -65,6 +65,13 @@ fn no_seed_loses_a_write_in_a_swap_or_on_the_way_back() {
     run_all(Scenario::Swap, 6);
 }
 
+#[test]
+fn an_old_volume_with_a_write_that_the_swap_has_not_seen_is_refused() {
+    let outcome = Scenario::Swap.run(982);
+    assert!(outcome.findings.is_empty(), "{:?}", outcome.findings);
+    assert_eq!(outcome.notes("the newer files are refused"), 1);
+}
+
 /// Runs the selected seeds. If they include the default ones, they must apply every kind of command of the scenario.
 fn run_all(scenario: Scenario, default_count: u64) {
     let seeds = seeds(default_count);

@@ -33,6 +33,10 @@ impl Folder {
         Folder { data: Some(data), ..Folder::default() }
     }
 
+    pub fn intact_position(&self) -> Option<OldPosition> {
+        self.data.as_ref().filter(|_| !self.is_damaged).map(|data| data.position)
+    }
+
     pub fn examine(&self) -> (Examined, Option<State>) {
         let Some(Data { position, paths }) = &self.data else { return (Examined::default(), None) };
         let condition = if self.is_damaged { Condition::Damaged } else { Condition::Intact };
