@@ -37,7 +37,7 @@ const ROWS: [Row; 30] = [
     ("… CPU per write, µs", Case::Two, CPU),
     ("10 writers of 1 kB, per second", Case::TenOfKb, RATE),
     ("9 clients sync and read, per second", Case::Sync, RATE),
-    ("… CPU for both, µs", Case::Sync, CPU),
+    ("… CPU per sync and read, µs", Case::Sync, CPU),
     ("… 1 client at a follower, p50, ms", Case::SyncAtFollower, P50),
     ("9 clients connect, read and close, per second", Case::Visits, RATE),
     ("… p50, ms", Case::Visits, P50),
