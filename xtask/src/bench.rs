@@ -91,10 +91,10 @@ pub struct Options {
     /// Compare with this other build of zkd instead of ZooKeeper, or with --pod instead of etcd.
     #[arg(long, value_name = "FILE", conflicts_with = "only", value_parser = |file: &str| std::fs::canonicalize(file))]
     baseline: Option<PathBuf>,
-    /// Number of rounds. Each server runs once per round.
+    /// Number of rounds. Each server runs once per round. The default is 3, or 2 with --quick.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
-    /// Seconds of measurement for each workload.
+    /// Seconds of measurement for each workload. The default is 4, or 0.7 with --quick.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: Option<u32>,
     /// Take `zkd`, `zke-load` and `zke-writers` from this folder instead of building them.
