@@ -5,11 +5,13 @@
 
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf, absolute};
 
 use clap::Args;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
+use rustix::process::geteuid;
 use zke_storage::disk::links::{self, SEARCH};
 use zke_storage::disk::owner::{self, Owner};
 
@@ -163,7 +165,15 @@ fn failed(path: &Path, missing: IfMissing, error: Errno) -> Error {
         return Error::new(ErrorKind::InvalidRequest, message);
     }
     let attempt = if missing == IfMissing::Create { "open or create" } else { "open" };
-    Error::io(format_args!("{attempt} {}", path.display()), &error.into())
+    let mut failure = Error::io(format_args!("{attempt} {}", path.display()), &error.into());
+    // A folder that cannot be entered hides its files, so the last visible name is the obstacle.
+    if error == Errno::ACCESS
+        && let Some(found) = path.ancestors().find_map(|name| name.symlink_metadata().ok())
+    {
+        let (owner, user) = (found.uid(), geteuid().as_raw());
+        failure.message += &format!("; the owner is user {owner}, and zkd runs as user {user}");
+    }
+    failure
 }
 
 #[cfg(test)]
@@ -206,5 +216,13 @@ mod tests {
         let failure =
             open_below(&File::open(proc).unwrap(), proc, Path::new("e5"), IfMissing::Create).unwrap_err();
         assert!(failure.message.contains("cannot open or create /proc/e5"), "{}", failure.message);
+    }
+
+    #[test]
+    fn a_denied_access_names_the_owner_of_the_last_visible_folder() {
+        let message = |error| failed(Path::new("/hidden/a.zks"), IfMissing::Fail, error).message;
+        let users = format!("; the owner is user 0, and zkd runs as user {}", geteuid().as_raw());
+        assert!(message(Errno::ACCESS).ends_with(&users), "{}", message(Errno::ACCESS));
+        assert!(!message(Errno::IO).contains("owner"));
     }
 }
