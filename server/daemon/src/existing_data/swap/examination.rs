@@ -10,7 +10,7 @@ use zke_consensus::{
 use zke_storage::ReadOnlyDisk;
 use zke_tree::{CONFIG_PATH, State};
 use zke_wire::Zxid;
-use zke_zookeeper_files::{DataTree, DirectoryError, FOLDER, Place, Restored};
+use zke_zookeeper_files::{DataTree, DirectoryError, Place, Restored};
 
 use super::files::{Files, expect_free};
 use super::place::{self, owner_advice};
@@ -48,6 +48,7 @@ pub(super) async fn expect_stopped(config: &Config, place: &Place) -> Result<()>
 #[cfg(target_os = "linux")]
 fn is_open(place: &Place) -> bool {
     use procfs::process::{FDPermissions, FDTarget, all_processes};
+    use zke_zookeeper_files::FOLDER;
     let Ok(folder) = place.log_dir.join(FOLDER).canonicalize() else { return false };
     let processes = all_processes().into_iter().flatten().flatten();
     processes.filter_map(|process| process.fd().ok()).flatten().flatten().any(|file| {
