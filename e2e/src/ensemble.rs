@@ -169,9 +169,15 @@ impl<'a> Ensemble<'a> {
         Ok(self.pods()?.iter().filter_map(name).collect::<Vec<_>>().join(","))
     }
 
-    /// Deletes pods immediately, to simulate the failure of a node.
-    pub fn delete_pods(&self, pods: &[String]) -> Result<()> {
-        self.scenario.run(&format!("delete pod {} --wait=false", pods.join(" "))).map(drop)
+    /// Deletes pods at the same time, and waits until their successors exist. Returns the UIDs of those.
+    pub fn replace_pods(&self, pods: &[String]) -> Result<Vec<String>> {
+        let before = uids(&self.pods()?);
+        self.scenario.run(&format!("delete pod {} --wait=false", pods.join(" ")))?;
+        wait_for("the new pods", READY_LIMIT, || {
+            let new = uids(&self.pods()?).into_iter().filter(|pod| !before.contains(pod));
+            let new: Vec<_> = new.filter(|(name, _)| pods.contains(name)).map(|(_, uid)| uid).collect();
+            Ok((new.len() == pods.len()).then_some(new))
+        })
     }
 
     /// Starts a client on this machine that writes until it is stopped.

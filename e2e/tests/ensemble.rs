@@ -21,11 +21,8 @@ fn no_acknowledged_write_is_lost_when_the_leader_pod_is_deleted() -> Result<()> 
     let ensemble = Ensemble::create(&scenario, "zk", 3)?;
     let mut writer = ensemble.start_fast_writer("/load")?;
     writer.wait_for_writes(80)?;
-    let leader = ensemble.leader()?;
-    let before = uids(&ensemble.pods()?);
-    ensemble.delete_pods(std::slice::from_ref(&leader))?;
+    ensemble.replace_pods(&[ensemble.leader()?])?;
     writer.wait_for_writes(10)?;
-    wait_for("a new pod", READY_LIMIT, || Ok((uids(&ensemble.pods()?) != before).then_some(())))?;
     ensemble.wait_until_ready()?;
     writer.wait_for_writes(10)?;
     writer.finish()?;
@@ -40,9 +37,11 @@ fn clients_see_only_correct_results_while_leader_pods_are_deleted() -> Result<()
     ensemble.judge_mixed_load(30, || {
         for _ in 0..2 {
             sleep(Duration::from_secs(5));
-            let leader = ensemble.leader()?;
-            ensemble.delete_pods(std::slice::from_ref(&leader))?;
-            sleep(Duration::from_secs(3));
+            let new = ensemble.replace_pods(&[ensemble.leader()?])?;
+            // An earlier status is still Ready, and names the deleted leader.
+            ensemble.wait_for_status("the new pod in the status", |status| {
+                status["members"].to_string().contains(&new[0])
+            })?;
             ensemble.wait_until_ready()?;
         }
         Ok(())
@@ -57,13 +56,7 @@ fn no_write_is_lost_when_all_pods_are_deleted_at_once() -> Result<()> {
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(80)?;
     let journal = writer.finish()?;
-    let before = uids(&ensemble.pods()?);
-    let pods: Vec<_> = before.iter().map(|(name, _)| name.clone()).collect();
-    ensemble.delete_pods(&pods)?;
-    wait_for("three new pods", READY_LIMIT, || {
-        let now = uids(&ensemble.pods()?);
-        Ok((now.len() == 3 && now.iter().all(|pod| !before.contains(pod))).then_some(()))
-    })?;
+    ensemble.replace_pods(&["zk-0", "zk-1", "zk-2"].map(str::to_owned))?;
     ensemble.wait_until_ready()?;
     println!("{}", ensemble.verify("/load", &journal)?.trim());
     Ok(())
@@ -92,12 +85,7 @@ fn live_without_operator(scenario: &Scenario, ensemble: &Ensemble<'_>) -> Result
     })?;
     let mut writer = ensemble.start_writer("/load")?;
     writer.wait_for_writes(80)?;
-    let before = uids(&ensemble.pods()?);
-    ensemble.delete_pods(std::slice::from_ref(&follower))?;
-    wait_for("the pod's successor", READY_LIMIT, || {
-        let now = uids(&ensemble.pods()?);
-        Ok((now.len() == 3 && now != before).then_some(()))
-    })?;
+    ensemble.replace_pods(std::slice::from_ref(&follower))?;
     // A member is Ready only when it has caught up with the leader.
     scenario.run(&format!("wait --for=condition=Ready pod/{follower} --timeout=120s"))?;
     writer.wait_for_writes(10)?;
