@@ -207,19 +207,30 @@ fn a_misspelt_storage_class_is_corrected_by_a_new_spec() -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn an_exceeded_pod_quota_is_reported_and_a_smaller_ensemble_starts() -> Result<()> {
     let scenario = Scenario::open("quota")?;
-    scenario.apply(&json!({
-        "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": {"pods": "1"}},
-    }))?;
-    // A new quota refuses nothing until its controller has counted the objects.
-    wait_for("a quota in force", READY_LIMIT, || {
-        Ok(scenario.json("get resourcequota few")?["status"]["hard"].is_object().then_some(()))
-    })?;
-    scenario.apply(&manifest("zk", 3))?;
     let ensemble = Ensemble::existing(&scenario, "zk");
-    wait_for("the name of the quota", READY_LIMIT, || {
-        let (_, message) = ensemble.wait_for_condition("Reconciling")?;
-        Ok(message.contains("exceeded quota: few").then_some(()))
-    })?;
+    let limit_pods = |quota: &str, pods: u32| {
+        scenario.run(&format!("create quota {quota} --hard=pods={pods}"))?;
+        // A new quota refuses nothing until its controller has counted the objects.
+        scenario.run(&format!("wait quota/{quota} --for=jsonpath={{.status.hard}} --timeout=120s"))
+    };
+    let wait_for_name = |quota: &str| {
+        ensemble.wait_for_status(&format!("the name of the quota {quota}"), |status| {
+            let mut conditions = status["conditions"].as_array().into_iter().flatten();
+            let reconciling = conditions.find(|condition| condition["type"] == "Reconciling");
+            reconciling
+                .is_some_and(|it| it["message"].to_string().contains(&format!("exceeded quota: {quota}")))
+        })
+    };
+    limit_pods("none", 0)?;
+    scenario.apply(&manifest("zk", 3))?;
+    wait_for_name("none")?;
+    // Each change causes another refusal. After 25 events about an object, Kubernetes records one in five minutes.
+    for attempt in 0..30 {
+        scenario.run(&format!("annotate statefulset zk --overwrite attempt={attempt}"))?;
+    }
+    limit_pods("few", 1)?;
+    scenario.run("delete quota none")?;
+    wait_for_name("few")?;
     ensemble.scale(1)?;
     ensemble.wait_until_ready()
 }

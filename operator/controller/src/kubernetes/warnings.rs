@@ -20,7 +20,8 @@ const EVENTS_MAX: u32 = 200;
 
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
-    /// The reason why the StatefulSet's controller could not create a pod, according to the newest event.
+    /// The reason why the StatefulSet's controller could not create a pod, according to the newest event. For a pod
+    /// that stays missing, the refusal of a dry run replaces it.
     pub pods: Option<String>,
     /// Warnings by ordinal: why a claim has no volume, or why the containers of a pod are not created. If several
     /// members wait for the same thing, only one is listed.

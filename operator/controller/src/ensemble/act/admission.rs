@@ -1,4 +1,5 @@
-//! Finds out whether Kubernetes would create the next pods of the members, before any member stops.
+//! Finds out whether Kubernetes would create the next pods of the members, before any member stops, and why it does
+//! not create a missing one.
 //!
 //! A dry run asks Pod Security, LimitRanges, policies and webhooks. It counts the old pod against the quotas too, so
 //! [`quota`] computes those. Nothing is stored, and an inconclusive answer refuses nothing.
@@ -69,6 +70,21 @@ pub async fn check(
     };
     let checked = tokio::time::timeout(CHECK_TIME_MAX, Box::pin(checked)).await;
     checked.inspect_err(|error| trial.log_inconclusive(&error.to_string())).ok()?
+}
+
+/// Returns why Kubernetes refuses the pod of the first member in `missing`. Events can be five minutes late with that,
+/// because Kubernetes limits their rate.
+pub async fn why_missing(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &Observation,
+    missing: &[u32],
+) -> Option<String> {
+    let set = observation.stateful_set.as_ref()?;
+    let ordinal = observation.ordinals_without_pod().into_iter().find(|ordinal| missing.contains(ordinal))?;
+    let (trial, pod) = (Trial { client, ensemble, observation, set }, member_pod(set, ordinal));
+    let answer = tokio::time::timeout(CHECK_TIME_MAX, Box::pin(trial.create(&pod))).await;
+    answer.inspect_err(|error| trial.log_inconclusive(&error.to_string())).ok()?
 }
 
 struct Trial<'a> {
