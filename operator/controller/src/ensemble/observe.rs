@@ -79,7 +79,7 @@ pub struct Observation {
     pub consent: Option<Consent>,
     /// The pods that may get the wanted template in place. Empty until that template is chosen.
     pub resizes: BTreeMap<u32, Resize>,
-    /// The result of [`crate::ensemble::act::admission::check`]: the pods that Kubernetes would refuse, and why.
+    /// A result of [`crate::ensemble::act::admission::examine`]: the pods that Kubernetes would refuse, and why.
     pub refusal: Option<(zke_plan::Refusal, String)>,
     /// The result of [`crate::ensemble::act::storage::lower_requests`]: why a request was not lowered.
     pub lowering_failure: Option<String>,

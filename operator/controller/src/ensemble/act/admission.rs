@@ -30,9 +30,26 @@ pub const QUOTA_DELAY: Duration = Duration::from_secs(10);
 /// A slow webhook must not make the observation too old for a step.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(12);
 
+/// Adds the results of the dry runs to the observation. The members in `missing` have had no pod for [`QUOTA_DELAY`].
+pub async fn examine(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &mut Observation,
+    missing: &[u32],
+    template: &mut WantedTemplate,
+) {
+    // The futures are large, and a debug build would copy them to the stack of the whole reconciliation.
+    let (refusal, why_missing) = tokio::join!(
+        Box::pin(check(client, ensemble, observation, missing, template)),
+        Box::pin(why_missing(client, ensemble, observation, missing)),
+    );
+    observation.refusal = refusal;
+    observation.warnings.pods = why_missing.or(observation.warnings.pods.take());
+}
+
 /// Returns the refusal with its cause. If the pods of an earlier template are admitted, `template` becomes that one, so
-/// that a pod that ends for another reason is created again. The members in `missing` have had no pod for [`QUOTA_DELAY`].
-pub async fn check(
+/// that a pod that ends for another reason is created again.
+async fn check(
     client: &Client,
     ensemble: &Ensemble,
     observation: &Observation,
@@ -74,7 +91,7 @@ pub async fn check(
 
 /// Returns why Kubernetes refuses the pod of the first member in `missing`. Events can be five minutes late with that,
 /// because Kubernetes limits their rate.
-pub async fn why_missing(
+async fn why_missing(
     client: &Client,
     ensemble: &Ensemble,
     observation: &Observation,

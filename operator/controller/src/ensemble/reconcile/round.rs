@@ -95,12 +95,7 @@ impl Run<'_> {
             .ensembles
             .memory
             .of(&ensemble.uid, |known| known.pods.missing(admission::QUOTA_DELAY, begun));
-        let (refusal, why_missing) = tokio::join!(
-            admission::check(client, ensemble, &observation, &missing, &mut template),
-            admission::why_missing(client, ensemble, &observation, &missing),
-        );
-        observation.refusal = refusal;
-        observation.warnings.pods = why_missing.or(observation.warnings.pods.take());
+        admission::examine(client, ensemble, &mut observation, &missing, &mut template).await;
         observation.resizes = resize::examine(client, ensemble, &observation, &template).await;
         outcomes.note(Part::NetworkPolicy, self.guard_ports(&template, &mut observation).await)?;
         // Marking claims and removing their owners protects data, so it must not depend on the other calls.
