@@ -81,6 +81,14 @@ impl<'a> Ensemble<'a> {
         found.map_err(|error| self.explain(&error))
     }
 
+    /// Waits until a condition is true, and its message contains these words.
+    pub fn wait_for_message(&self, type_: &str, words: &str) -> Result<()> {
+        let found = wait_for(&format!("{words:?} in {type_} of zke/{}", self.name), READY_LIMIT, || {
+            Ok(self.holds(type_)?.filter(|(_, message)| message.contains(words)))
+        });
+        found.map(drop).map_err(|error| self.explain(&error))
+    }
+
     /// Waits until `is_wanted` accepts the status, and returns the status.
     pub fn wait_for_status(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let found =

@@ -213,24 +213,16 @@ fn an_exceeded_pod_quota_is_reported_and_a_smaller_ensemble_starts() -> Result<(
         // A new quota refuses nothing until its controller has counted the objects.
         scenario.run(&format!("wait quota/{quota} --for=jsonpath={{.status.hard}} --timeout=120s"))
     };
-    let wait_for_name = |quota: &str| {
-        ensemble.wait_for_status(&format!("the name of the quota {quota}"), |status| {
-            let mut conditions = status["conditions"].as_array().into_iter().flatten();
-            let reconciling = conditions.find(|condition| condition["type"] == "Reconciling");
-            reconciling
-                .is_some_and(|it| it["message"].to_string().contains(&format!("exceeded quota: {quota}")))
-        })
-    };
     limit_pods("none", 0)?;
     scenario.apply(&manifest("zk", 3))?;
-    wait_for_name("none")?;
+    ensemble.wait_for_message("Reconciling", "exceeded quota: none")?;
     // Each change causes another refusal. After 25 events about an object, Kubernetes records one in five minutes.
     for attempt in 0..30 {
         scenario.run(&format!("annotate statefulset zk --overwrite attempt={attempt}"))?;
     }
     limit_pods("few", 1)?;
     scenario.run("delete quota none")?;
-    wait_for_name("few")?;
+    ensemble.wait_for_message("Reconciling", "exceeded quota: few")?;
     ensemble.scale(1)?;
     ensemble.wait_until_ready()
 }
