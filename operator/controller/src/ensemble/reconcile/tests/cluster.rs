@@ -1,12 +1,16 @@
 //! One ensemble in a [`Store`], with the real reconciler and just enough of Kubernetes' controllers and of the members.
 
 use std::sync::{Arc, Mutex};
+use std::thread;
 
 use serde_json::{Value, from_value, json};
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
 use zke_admin::v1::{DiskState, LeaderStatusResponse, Member, Progress, Role, StatusResponse, VoterSet};
 use zke_api::{TEMPLATE_ANNOTATION, ZkEnsemble};
 
 use super::store::{self, Store};
+use crate::STACK_BYTES;
 use crate::admin::fake_members::ANSWERS;
 use crate::backup::Backups;
 use crate::ensemble::reconcile::Ensembles;
@@ -100,13 +104,10 @@ impl Cluster {
     pub async fn round(&self, refused: &[&String], code: u16) -> Self {
         self.set_answers();
         let refused = refused.iter().map(|write| (write.to_string(), code)).collect();
-        let store =
-            Arc::new(Mutex::new(Store { refused, writes: Vec::new(), objects: self.store.objects.clone() }));
-        let context = fake_context(store::client(store.clone())).await;
+        let store = Store { refused, writes: Vec::new(), objects: self.store.objects.clone() };
         let mut ensembles = Ensembles::for_test();
         ensembles.default_image.repository = self.repository.to_owned();
-        Box::pin(ensembles.reconcile(&context, &self.object())).await.map(drop).unwrap();
-        Self { store: std::mem::take(&mut store.lock().unwrap()), ..*self }
+        Self { store, ..*self }.round_of(ensembles, ENSEMBLE).await
     }
 
     /// Returns the cluster after one reconciliation of this ZkRestore.
@@ -123,11 +124,22 @@ impl Cluster {
         self.round_of(Schedules::default(), key).await
     }
 
+    /// Reconciles on a thread with the stack size of the program. The thread of a test has less.
     async fn round_of(&self, reconciler: impl Reconciler, key: &str) -> Self {
         let store = Arc::new(Mutex::new(self.store.clone()));
-        let context = fake_context(store::client(store.clone())).await;
         let object = from_value(self.store.objects[key].clone()).unwrap();
-        Box::pin(reconciler.reconcile(&context, &object)).await.map(drop).unwrap();
+        let answers = ANSWERS.with_borrow(Clone::clone);
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        let (shared, (done, result)) = (store.clone(), oneshot::channel());
+        let work = move || {
+            ANSWERS.set(answers);
+            done.send(runtime.block_on(async {
+                let context = fake_context(store::client(shared)).await;
+                Box::pin(reconciler.reconcile(&context, &object)).await.map(drop)
+            }))
+        };
+        thread::Builder::new().stack_size(STACK_BYTES).spawn(work).unwrap();
+        result.await.expect("the reconciliation panicked").unwrap();
         Self { store: std::mem::take(&mut store.lock().unwrap()), ..*self }
     }
 
