@@ -1,7 +1,7 @@
 # Three servers for Docker Compose. Only the source of the image differs from a file for the official zookeeper image.
 services:
   zoo1:
-    image: ghcr.io/zkensemble/zkd:0.5.0
+    image: ghcr.io/zkensemble/zkd:0.6.0
     # The other servers use this build too.
     build:
       context: ..
@@ -15,7 +15,7 @@ services:
       ZOO_MY_ID: 1
       ZOO_SERVERS: server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181 server.3=zoo3:2888:3888;2181
   zoo2:
-    image: ghcr.io/zkensemble/zkd:0.5.0
+    image: ghcr.io/zkensemble/zkd:0.6.0
     pull_policy: never
     restart: always
     hostname: zoo2
@@ -24,7 +24,7 @@ services:
       ZOO_MY_ID: 2
       ZOO_SERVERS: server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181 server.3=zoo3:2888:3888;2181
   zoo3:
-    image: ghcr.io/zkensemble/zkd:0.5.0
+    image: ghcr.io/zkensemble/zkd:0.6.0
     pull_policy: never
     restart: always
     hostname: zoo3
