@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use zke_wire::SessionId;
 
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 
@@ -26,6 +27,30 @@ const REQUESTS_WAITING_MAX: usize = 8;
 /// There are at least several per second, because they also report the sessions whose clients have sent something.
 pub fn renew_interval_ms(lease_ms: u64) -> u64 {
     (lease_ms / 4).min(CHECK_INTERVAL_MS)
+}
+
+/// The news about one session in a request for a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Touch {
+    pub activity: Activity,
+    pub session: SessionId,
+}
+
+/// What the client of a session has done. A leader handles the news of one request in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Activity {
+    /// It has sent something, and has logged in or needs no login.
+    Active,
+    /// It must log in, but its reconnect waits for stalled writes.
+    Reconnecting,
+    /// It must log in, and its login was revoked or refused.
+    Refused,
+}
+
+impl Activity {
+    pub fn of(self, session: SessionId) -> Touch {
+        Touch { activity: self, session }
+    }
 }
 
 /// The requests of one member that the leader has not granted yet.

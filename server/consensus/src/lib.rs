@@ -55,6 +55,7 @@ pub use handle::status::{MemberStatus, Role};
 pub use handle::survey::{MemberReport, Replication};
 pub use handle::swap::HandBack;
 pub use leadership::monitors::stall::Stalled;
+pub use lease::{Activity, Touch};
 pub use link::serving::{NotServing, Serving};
 pub use membership::founding::{InitialServer, Occupant};
 pub use membership::swap::standing::{Condition, Examined, OldPosition};

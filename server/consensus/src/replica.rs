@@ -24,6 +24,7 @@ use zke_wire::SessionId;
 use self::age_clock::AgeClock;
 use self::agreement::Reports;
 use self::summary::StateSummary;
+use crate::lease::Touch;
 use crate::proposals::Proposals;
 use crate::types::codec::term_of;
 use crate::types::{RaftEntry, RaftLogId, RaftStoredMembership};
@@ -57,8 +58,8 @@ pub trait Observer: Send + Sync + 'static {
     /// Called when a snapshot has replaced the state. The events in between are unknown, so every client
     /// connection must be closed.
     fn replaced(&self, state: &State);
-    /// Appends the sessions whose clients have sent something since the last call.
-    fn drain_touched(&self, out: &mut Vec<SessionId>);
+    /// Appends what the clients of sessions have done since the last call.
+    fn drain_touched(&self, out: &mut Vec<Touch>);
     /// Whether a client must log in to keep its session alive. Called without the lock.
     fn requires_login(&self) -> bool {
         false
@@ -79,7 +80,7 @@ impl Observer for NoopObserver {
     fn applied(&self, _: &State, _: &Applied<'_>, _: bool) {}
     fn entry_done(&self, _: &State, _: LogIndex) {}
     fn replaced(&self, _: &State) {}
-    fn drain_touched(&self, _: &mut Vec<SessionId>) {}
+    fn drain_touched(&self, _: &mut Vec<Touch>) {}
 }
 
 /// A committed entry. Its proposal is decoded once, on the first thread that needs it.
@@ -377,7 +378,7 @@ mod tests {
         fn applied(&self, _: &State, _: &Applied<'_>, _: bool) {}
         fn entry_done(&self, _: &State, _: LogIndex) {}
         fn replaced(&self, _: &State) {}
-        fn drain_touched(&self, _: &mut Vec<SessionId>) {}
+        fn drain_touched(&self, _: &mut Vec<Touch>) {}
         fn may_be_slow(&self, _operations: usize) -> bool {
             true
         }

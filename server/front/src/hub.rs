@@ -22,7 +22,7 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
-use zke_consensus::{Latest, Observer};
+use zke_consensus::{Activity, Latest, Observer, Touch};
 use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, Reply, State, Term, WatchTable};
 use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 
@@ -50,9 +50,8 @@ pub struct Hub {
     /// list is bounded. Each has its session beside it, because the thread of Raft must not wait for the lock of a
     /// connection, which an expensive read holds.
     touched: Mutex<Vec<(Arc<Connection>, SessionId)>>,
-    /// Sessions whose clients began to reconnect since the last report. Only existing sessions are added, so the set is
-    /// bounded.
-    reconnecting: Mutex<BTreeSet<SessionId>>,
+    /// The reconnects and refusals since the last report. Only existing sessions are added, so the set is bounded.
+    unconnected: Mutex<BTreeSet<Touch>>,
     last_zxid: Latest<Zxid>,
     /// Wakes clients that wait to be admitted.
     opened: Notify,
@@ -102,7 +101,7 @@ impl Hub {
             local: Mutex::default(),
             apply: Mutex::default(),
             touched: Mutex::default(),
-            reconnecting: Mutex::default(),
+            unconnected: Mutex::default(),
             last_zxid: Latest::default(),
             opened: Notify::new(),
             digests: Mutex::default(),
@@ -150,6 +149,9 @@ impl Hub {
         }
         drop(local);
         self.add_load_of_ended(connection);
+        if self.required_schemes.get().is_some_and(|schemes| connection.has_lost_login(schemes)) {
+            self.unconnected.lock().insert(Activity::Refused.of(session));
+        }
         // Remove the watches in steps, because the apply thread needs their lock too.
         while self.watches.lock().remove_some(connection.id()) {}
     }
@@ -309,8 +311,8 @@ impl Hub {
     }
 
     /// Records that a client has sent the password of `session`, which is not attached to its connection yet.
-    pub fn touch_reconnecting(&self, session: SessionId) {
-        self.reconnecting.lock().insert(session);
+    pub fn touch_reconnecting(&self, activity: Activity, session: SessionId) {
+        self.unconnected.lock().insert(activity.of(session));
     }
 
     /// Stops admitting connections. The existing ones answer the requests that they have read, then close.
@@ -521,12 +523,12 @@ impl Observer for Hub {
         self.reached(state);
     }
 
-    fn drain_touched(&self, out: &mut Vec<SessionId>) {
+    fn drain_touched(&self, out: &mut Vec<Touch>) {
         for (connection, session) in self.touched.lock().drain(..) {
             connection.clear_touch();
-            out.push(session);
+            out.push(Activity::Active.of(session));
         }
-        out.extend(std::mem::take(&mut *self.reconnecting.lock()));
+        out.extend(std::mem::take(&mut *self.unconnected.lock()));
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use zke_check::event::Event;
-use zke_consensus::Observer;
+use zke_consensus::{Activity, Observer, Touch};
 use zke_front::hub::Hub;
 use zke_tree::{Applied, LogIndex, Origin, State};
 use zke_wire::SessionId;
@@ -91,8 +91,8 @@ impl Observer for Witness {
         self.hub.requires_login()
     }
 
-    fn drain_touched(&self, out: &mut Vec<SessionId>) {
-        out.append(&mut self.touched.lock());
+    fn drain_touched(&self, out: &mut Vec<Touch>) {
+        out.extend(self.touched.lock().drain(..).map(|session| Activity::Active.of(session)));
         self.hub.drain_touched(out);
     }
 }

@@ -12,12 +12,11 @@ use openraft::async_runtime::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
 use zke_tree::{MemberId, Origin};
-use zke_wire::SessionId;
 
 use super::barriers::Confirmation;
 use super::inbox::Inbox;
 use super::{LEADING_REVIEW, Leadership};
-use crate::lease::LeaseRequests;
+use crate::lease::{LeaseRequests, Touch};
 use crate::proposals::proposer::Batch;
 use crate::replica::agreement::{DigestReport, Verdict};
 use crate::runtime::detach;
@@ -250,7 +249,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         });
     }
 
-    fn touch(&self, term: u64, origin: Origin, touched: &[SessionId]) {
+    fn touch(&self, term: u64, origin: Origin, touched: &[Touch]) {
         self.in_term(term, |state| state.sessions.touch(origin, touched));
     }
 }

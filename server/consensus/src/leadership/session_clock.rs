@@ -10,18 +10,19 @@
 //! something from all of its sessions after its last report, so those that it has reported to this leader get their
 //! full timeout from then on.
 //!
-//! Where logins are required, members report only connections that have logged in. An attach comes before the login, so
-//! only the first attach after a report renews a session.
+//! Where logins are required, a client is active only after its login. An attach comes before the login, so only the first
+//! attach after a report renews a session. A reconnect that waits for stalled writes renews it too, because a valid client
+//! could not log in. After a revoked or refused login, only a successful one renews the session.
 //!
 //! This module is pure. It only proposes to expire a session: the replicated log decides, and a session that was
 //! attached again meanwhile stays.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use zke_tree::Origin;
 use zke_wire::SessionId;
 
-use crate::lease::renew_interval_ms;
+use crate::lease::{Activity, Touch, renew_interval_ms};
 
 /// Maximum number of sessions and ephemeral nodes that are deleted at one tick of the session clock, for the most
 /// overdue sessions. Thousands of clients may disconnect at once, and each expiry blocks other writes for some
@@ -83,6 +84,8 @@ pub struct SessionClock {
     /// The sessions that were reported since the clock last advanced, with their reporters. A report can arrive before
     /// the clock has seen that its session was created or attached.
     touched: HashMap<SessionId, Origin>,
+    /// The sessions whose last login was revoked or refused. Those that have ended are removed when the clock advances.
+    refused: HashSet<SessionId>,
 }
 
 impl SessionClock {
@@ -94,16 +97,35 @@ impl SessionClock {
             deadlines: Vec::new(),
             reported_ms: HashMap::new(),
             touched: HashMap::new(),
+            refused: HashSet::new(),
         }
     }
 
-    /// Records the sessions of `origin` that have sent something since its last report. A session that is new here, or
+    /// Records what the clients of `origin` have done since its last report. A session that is new here, or
     /// was attached again, gets its full timeout when the clock advances next.
-    pub fn touch(&mut self, origin: Origin, sessions: &[SessionId]) {
+    pub fn touch(&mut self, origin: Origin, touched: &[Touch]) {
         self.reported_ms.insert(origin, self.now_ms);
-        for id in sessions {
-            self.touched.insert(*id, origin);
-            self.restart(*id, Some(origin));
+        for &Touch { activity, session: id } in touched {
+            match activity {
+                Activity::Refused => self.refuse(id),
+                Activity::Reconnecting if self.refused.contains(&id) => {}
+                Activity::Active | Activity::Reconnecting => {
+                    self.refused.remove(&id);
+                    self.touched.insert(id, origin);
+                    self.restart(id, Some(origin));
+                }
+            }
+        }
+    }
+
+    /// Keeps the deadline of a session where it is, until its client logs in.
+    fn refuse(&mut self, id: SessionId) {
+        self.refused.insert(id);
+        self.touched.remove(&id);
+        if let Some(place) = self.place(id)
+            && let login @ Login::Done = &mut self.deadlines[place].1.login
+        {
+            *login = Login::Awaited;
         }
     }
 
@@ -119,6 +141,7 @@ impl SessionClock {
         self.now_ms += elapsed_ms.min(step_ms_max);
         let sessions = sessions.as_ref();
         let touched = std::mem::take(&mut self.touched);
+        self.refused.retain(|id| sessions.binary_search_by_key(id, |session| session.id).is_ok());
         let mut due = Vec::new();
         let mut known = std::mem::take(&mut self.deadlines).into_iter().peekable();
         self.deadlines.reserve_exact(sessions.len());
@@ -252,6 +275,7 @@ fn count_within(due: &[(u64, SessionTiming)], endings_max: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lease::Activity::{Active, Reconnecting, Refused};
 
     fn session(id: i64, timeout_ms: i32, attach_epoch: u32) -> SessionTiming {
         SessionTiming { id: SessionId(id), timeout_ms, attach_epoch, ephemerals: 0 }
@@ -318,7 +342,7 @@ mod tests {
         assert_eq!(clock.advance(0, 500, sessions), []);
         for _ in 0..9 {
             assert_eq!(clock.advance(500, 500, sessions), []);
-            clock.touch(Origin::default(), &[sessions[1].id]);
+            clock.touch(Origin::default(), &[Active.of(sessions[1].id)]);
         }
         assert_eq!(clock.advance(500, 500, sessions), [(SessionId(1), 0)]);
     }
@@ -331,7 +355,7 @@ mod tests {
         let expired_after_ms = |known: &[SessionTiming], reports_until_ms: u64, restart_ms: u64| {
             let mut clock = SessionClock::new(800);
             clock.advance(0, 100, known);
-            clock.touch(stopped, &[SessionId(1)]);
+            clock.touch(stopped, &[Active.of(SessionId(1))]);
             clock.advance(0, 100, sessions);
             (1..200).map(|step| step * 100).find(|now_ms| {
                 let expired = clock.advance(100, 100, sessions);
@@ -367,7 +391,7 @@ mod tests {
         let sessions = |ids: &[i64]| ids.iter().map(|id| session(*id, 1_000, 0)).collect::<Vec<_>>();
         clock.advance(0, 500, sessions(&[1, 2, 4, 6, 7]));
         assert_eq!(clock.advance(500, 500, sessions(&[3, 4, 5, 6])), []);
-        clock.touch(Origin::default(), &[SessionId(2), SessionId(6)]);
+        clock.touch(Origin::default(), &[2, 6].map(|id| Active.of(SessionId(id))));
         assert_eq!(clock.advance(500, 500, sessions(&[3, 4, 5, 6])), [(SessionId(4), 0)]);
         assert_eq!(clock.deadlines.len(), 4);
     }
@@ -382,11 +406,14 @@ mod tests {
 
     /// Attaches a session with a timeout of four ticks at each tick from the third on. Returns the ticks with an expiry,
     /// and the number of its attach epochs.
-    fn expiries_of_reconnects(requires_login: bool, logins: &[u32]) -> Vec<(u32, usize)> {
+    fn expiries_of_reconnects(requires_login: bool, news: &[(u32, Activity)]) -> Vec<(u32, usize)> {
         let mut clock = SessionClock { requires_login, ..SessionClock::new(0) };
         let tick = |tick: u32| {
-            let touched = Vec::from_iter(logins.contains(&tick).then_some(SessionId(1)));
-            clock.touch(Origin::default(), &touched);
+            let now = news.iter().filter(|(at, _)| *at == tick);
+            clock.touch(
+                Origin::default(),
+                &Vec::from_iter(now.map(|(_, activity)| activity.of(SessionId(1)))),
+            );
             (tick, clock.advance(100, 100, [session(1, 400, tick.saturating_sub(2))]).len())
         };
         (0..10).map(tick).filter(|(_, epochs)| *epochs > 0).collect()
@@ -395,8 +422,28 @@ mod tests {
     #[test]
     fn only_the_first_reconnect_renews_a_session_until_its_client_logs_in() {
         assert_eq!(expiries_of_reconnects(true, &[]), [(7, 1), (8, 2), (9, 4)]);
-        assert_eq!(expiries_of_reconnects(true, &[7]), []);
+        assert_eq!(expiries_of_reconnects(true, &[(7, Active)]), []);
         assert_eq!(expiries_of_reconnects(false, &[]), []);
+    }
+
+    #[test]
+    fn a_stalled_reconnect_renews_a_session_unless_its_last_login_was_refused() {
+        let first_expiry = |earlier: &[(u32, Activity)]| {
+            let news = [earlier, &Vec::from_iter((3..10).map(|tick| (tick, Reconnecting)))].concat();
+            expiries_of_reconnects(true, &news).first().map(|(tick, _)| *tick)
+        };
+        assert_eq!(first_expiry(&[]), None);
+        assert_eq!(first_expiry(&[(2, Refused)]), Some(4));
+        assert_eq!(first_expiry(&[(3, Active), (3, Refused)]), Some(6));
+        assert_eq!(first_expiry(&[(2, Refused), (4, Active)]), None);
+    }
+
+    #[test]
+    fn a_refusal_is_forgotten_with_its_session() {
+        let mut clock = SessionClock::new(0);
+        clock.touch(Origin::default(), &[1, 2].map(|id| Refused.of(SessionId(id))));
+        clock.advance(0, 100, [session(2, 400, 0)]);
+        assert_eq!(clock.refused, HashSet::from([SessionId(2)]));
     }
 
     #[test]

@@ -1,28 +1,28 @@
-//! The sessions that a member has reported as active, until a granted lease shows that the leader has received them. Pure.
+//! The news about sessions that a member has reported, until a granted lease shows that the leader has received them. Pure.
 //!
 //! Only a new link repeats them. A repetition with each request would keep a silent session alive while grants are late.
 
 use std::cmp::Reverse;
 
-use zke_wire::SessionId;
+use crate::lease::Touch;
 
 #[derive(Default)]
 pub(crate) struct Touches {
     /// The sessions that an earlier link may have lost.
-    unsent: Vec<SessionId>,
+    unsent: Vec<Touch>,
     /// Each session once, with the time of the last request that has reported it.
-    unconfirmed: Vec<(SessionId, u64)>,
+    unconfirmed: Vec<(Touch, u64)>,
 }
 
 impl Touches {
     /// Returns the sessions for the request at `sent_ms`, sorted.
-    pub(crate) fn report(&mut self, sent_ms: u64, mut touched: Vec<SessionId>) -> Vec<SessionId> {
+    pub(crate) fn report(&mut self, sent_ms: u64, mut touched: Vec<Touch>) -> Vec<Touch> {
         touched.append(&mut self.unsent);
         touched.sort_unstable();
         touched.dedup();
-        self.unconfirmed.extend(touched.iter().map(|session| (*session, sent_ms)));
-        self.unconfirmed.sort_by_key(|(session, sent_ms)| (*session, Reverse(*sent_ms)));
-        self.unconfirmed.dedup_by_key(|(session, _)| *session);
+        self.unconfirmed.extend(touched.iter().map(|touch| (*touch, sent_ms)));
+        self.unconfirmed.sort_by_key(|(touch, sent_ms)| (*touch, Reverse(*sent_ms)));
+        self.unconfirmed.dedup_by_key(|(touch, _)| *touch);
         touched
     }
 
@@ -32,17 +32,21 @@ impl Touches {
     }
 
     pub(crate) fn on_link_lost(&mut self) {
-        self.unsent.extend(self.unconfirmed.drain(..).map(|(session, _)| session));
+        self.unsent.extend(self.unconfirmed.drain(..).map(|(touch, _)| touch));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use zke_wire::SessionId;
+
     use super::*;
+    use crate::lease::Activity;
 
     #[test]
     fn a_session_is_reported_again_only_if_its_link_was_lost_before_the_grant() {
-        let (mut touches, [silent, active]) = (Touches::default(), [1, 2].map(SessionId));
+        let (mut touches, [silent, active]) =
+            (Touches::default(), [1, 2].map(|id| Activity::Active.of(SessionId(id))));
         assert_eq!(touches.report(10, vec![active, silent]), [silent, active]);
         assert_eq!(touches.report(20, vec![active]), [active]);
         touches.on_granted(10);

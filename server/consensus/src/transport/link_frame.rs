@@ -6,6 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use zke_tree::LogIndex;
 use zke_wire::SessionId;
 
+use crate::lease::{Activity, Touch};
 use crate::replica::agreement::DigestReport;
 use crate::types::RaftVote;
 use crate::types::codec::{DecodeError, Decoder, put_blob, put_vote};
@@ -28,8 +29,9 @@ pub enum ToLeader {
     /// Requests an index at which the log contains every write that was acknowledged before. With the vote that
     /// the sender had after its syncs arrived, the request also counts as its confirmation of the leader.
     Barrier { id: u64, vote: Option<RaftVote> },
-    /// Requests a serving lease. `sent_ms` is a time of the sender's own clock, and is returned unchanged.
-    Lease { sent_ms: u64, touched: Vec<SessionId> },
+    /// Requests a serving lease. `sent_ms` is a time of the sender's own clock, and is returned unchanged. The
+    /// news are sorted.
+    Lease { sent_ms: u64, touched: Vec<Touch> },
     /// Whether the sender is short of space on its volumes.
     Space { low: bool },
     /// The digest of the sender's state.
@@ -82,8 +84,9 @@ impl ToLeader {
             ToLeader::Lease { sent_ms, touched } => {
                 out.put_u8(2);
                 out.put_u64(*sent_ms);
-                out.put_u32(touched.len() as u32);
-                touched.iter().for_each(|session| out.put_i64(session.0));
+                let numbers = numbers_of(touched);
+                out.put_u32(numbers.len() as u32);
+                numbers.into_iter().for_each(|number| out.put_i64(number));
             }
             ToLeader::Space { low } => {
                 out.put_u8(3);
@@ -117,8 +120,8 @@ impl ToLeader {
             2 => {
                 let sent_ms = decoder.u64()?;
                 let count = decoder.count(8)?;
-                let touched = (0..count).map(|_| decoder.i64().map(SessionId)).collect::<Result<_, _>>()?;
-                ToLeader::Lease { sent_ms, touched }
+                let numbers: Vec<i64> = (0..count).map(|_| decoder.i64()).collect::<Result<_, _>>()?;
+                ToLeader::Lease { sent_ms, touched: touches_of(&numbers) }
             }
             3 => ToLeader::Space { low: decoder.bool()? },
             4 => ToLeader::State(DigestReport {
@@ -131,6 +134,31 @@ impl ToLeader {
         decoder.end()?;
         Ok(frame)
     }
+}
+
+/// Encodes sorted news as the list of session ids that a leader of 0.5.0 or earlier expects. It renews those that it knows.
+///
+/// The three activities are separated by 0, which no session has. A refused session must not be renewed, so its bits are
+/// inverted.
+fn numbers_of(touched: &[Touch]) -> Vec<i64> {
+    let (mut numbers, mut separators) = (Vec::with_capacity(touched.len()), 0);
+    for Touch { activity, session } in touched {
+        while separators < *activity as usize {
+            numbers.push(SessionId::NONE.0);
+            separators += 1;
+        }
+        numbers.push(if *activity == Activity::Refused { !session.0 } else { session.0 });
+    }
+    numbers
+}
+
+fn touches_of(numbers: &[i64]) -> Vec<Touch> {
+    let parts = numbers.split(|number| *number == SessionId::NONE.0);
+    let parts = [Activity::Active, Activity::Reconnecting, Activity::Refused].into_iter().zip(parts);
+    let touch = |activity: Activity, number: i64| {
+        activity.of(SessionId(if activity == Activity::Refused { !number } else { number }))
+    };
+    parts.flat_map(|(activity, part)| part.iter().map(move |number| touch(activity, *number))).collect()
 }
 
 impl FromLeader {
@@ -186,6 +214,7 @@ impl FromLeader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lease::Activity::{Active, Reconnecting, Refused};
 
     #[test]
     fn frames_survive_their_encoding() {
@@ -193,7 +222,12 @@ mod tests {
             ToLeader::Propose { first_sequence: 3, last_sequence: 9, encoded: Bytes::from_static(b"batch") },
             ToLeader::Barrier { id: 5, vote: None },
             ToLeader::Barrier { id: 6, vote: Some(RaftVote::new_committed(3, 4)) },
-            ToLeader::Lease { sent_ms: 77, touched: vec![SessionId(-4), SessionId(9)] },
+            ToLeader::Lease { sent_ms: 77, touched: vec![Active.of(SessionId(-4)), Active.of(SessionId(9))] },
+            ToLeader::Lease { sent_ms: 78, touched: vec![Refused.of(SessionId(9))] },
+            ToLeader::Lease {
+                sent_ms: 79,
+                touched: [Active, Reconnecting, Refused].map(|it| it.of(SessionId(9))).into(),
+            },
             ToLeader::Space { low: true },
             ToLeader::State(DigestReport { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
         ];
@@ -214,8 +248,16 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_leader_renews_active_and_reconnecting_sessions_but_no_refused_one() {
+        let touched = [Active.of(SessionId(3)), Reconnecting.of(SessionId(5)), Refused.of(SessionId(7))];
+        assert_eq!(numbers_of(&touched), [3, 0, 5, 0, -8]);
+        assert_eq!(numbers_of(&touched[..1]), [3]);
+    }
+
+    #[test]
     fn a_count_larger_than_the_frame_is_refused() {
-        let mut lease = ToLeader::Lease { sent_ms: 1, touched: vec![SessionId(1)] }.encode().to_vec();
+        let mut lease =
+            ToLeader::Lease { sent_ms: 1, touched: vec![Active.of(SessionId(1))] }.encode().to_vec();
         lease[9..13].copy_from_slice(&u32::MAX.to_be_bytes());
         assert!(ToLeader::decode(Bytes::from(lease)).is_err());
     }

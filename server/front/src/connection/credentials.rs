@@ -177,6 +177,18 @@ impl Connection {
         self.inner.lock().identities.has_any(schemes)
     }
 
+    /// Whether the client needs one of these `schemes` to keep its session, and its login was revoked or refused.
+    pub(crate) fn has_lost_login(&self, schemes: &[String]) -> bool {
+        let inner = self.inner.lock();
+        if schemes.is_empty() || inner.session.is_none() || self.is_read_only() {
+            return false;
+        }
+        let is_refused =
+            inner.ignored_passwords > 0 || inner.trace.cause == Some(Cause::Member(CloseReason::Credentials));
+        inner.trace.cause == Some(Cause::Member(CloseReason::Revoked))
+            || is_refused && !inner.identities.has_any(schemes)
+    }
+
     /// Whether the client has authenticated by one of these schemes. If not, the request `xid` is refused and the
     /// connection ends.
     pub fn check_authenticated(&self, xid: i32, schemes: &[String]) -> bool {

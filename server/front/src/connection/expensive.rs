@@ -224,7 +224,10 @@ mod tests {
             hub.drain_touched(&mut touched);
             report.send(touched).unwrap();
         });
-        assert_eq!(reported.recv_timeout(Duration::from_secs(30)), Ok(vec![session.id]));
+        assert_eq!(
+            reported.recv_timeout(Duration::from_secs(30)),
+            Ok(vec![zke_consensus::Activity::Active.of(session.id)])
+        );
         assert!(connection.touch(), "the next message is reported again");
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use subtle::ConstantTimeEq as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use zke_consensus::{AsyncRuntime, Busy, MemberHandle};
+use zke_consensus::{Activity, AsyncRuntime, Busy, MemberHandle};
 use zke_tree::Command;
 use zke_wire::{ConnectRequest, FirstBytes, FrameDecoder, SessionId};
 
@@ -111,19 +111,22 @@ async fn begin<R: AsyncRuntime>(
 }
 
 /// Renews the requested session, because its attach waits as long as writes are stalled, which can be longer than the
-/// session timeout. For a client that still has to log in, it does so only if such a stall delays the login.
+/// session timeout. For a client that still has to log in, it does so only if such a stall delays the login, and
+/// the leader ignores that after a refused one.
 async fn renew_during_attach<R: AsyncRuntime>(
     clients: &Clients<R>,
     connection: &Connection,
     request: &ConnectRequest,
 ) -> Infallible {
     if let Some((session, _)) = known_session(clients, request) {
+        let mut activity = Activity::Active;
         if clients.hub.awaits_login(connection) {
+            activity = Activity::Reconnecting;
             // This time and the next report fit into the serving lease, which the leader adds to each timeout.
             let stall_ms = clients.options.session_timeout.min_ms.unsigned_abs() / 8;
             R::sleep(Duration::from_millis(stall_ms.into())).await;
         }
-        clients.hub.touch_reconnecting(session);
+        clients.hub.touch_reconnecting(activity, session);
     }
     std::future::pending().await
 }

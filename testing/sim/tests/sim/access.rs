@@ -71,6 +71,27 @@ fn a_session_survives_late_logins_but_not_reconnects_without_one() {
     });
 }
 
+/// Each attach waits for a flush, and so for longer than a client could need to log in.
+#[test]
+fn on_slow_disks_reconnects_keep_the_session_of_a_valid_client_but_not_after_a_refused_login() {
+    for (seed, is_refused) in (0..6).zip([false, true].into_iter().cycle()) {
+        world::run(seed, move |world| async move {
+            world.configure_front(|options| options.required_schemes = vec!["digest".to_owned()]);
+            let leader = world.start_with_session(MEMBERS).await;
+            let mut first = connect(&world, seed as usize % MEMBERS, new_session(4_000)).await;
+            let again = same_session(&first.granted, Zxid(0));
+            let login = Vec::from_iter((!is_refused).then(|| auth("digest", CREDENTIAL)));
+            let replies = first.call(&[login, vec![get("/")]].concat()).await;
+            assert_eq!(replies.last().unwrap().result.is_err(), is_refused);
+            (0..MEMBERS).for_each(|member| world.set_flush_time_ms(member, Some(600..700)));
+            for member in (0..MEMBERS).cycle().take(24) {
+                Connection::open(&world, 0, member, again.clone()).await;
+            }
+            assert_eq!(world.has_session(leader, again.session_id), !is_refused, "seed {seed}");
+        });
+    }
+}
+
 /// Disconnects one member from the others. For every third seed, it is the leader.
 async fn read_without_a_quorum(world: World) {
     world.configure_front(|options| options.read_only_mode = true);
