@@ -109,7 +109,7 @@ impl Timer {
             Role::Follower { leader_known, turn } => {
                 // The request of a successor, or of the voter before this one, must arrive first.
                 let call_ms = self.round_trip.call_ms();
-                let turn_ms = turn * call_ms.max(slowdown * TURN_MS);
+                let turn_ms = turn * call_ms.max(slowdown * TURN_MS).max(self.timeouts.turn_ms());
                 let vote_ms = slowdown * VOTE_SILENCE_MS_MAX;
                 let expected_ms = if leader_known {
                     self.timeouts.leader_silence_ms().max(call_ms)
@@ -300,6 +300,16 @@ mod tests {
         let asks = |turn| advice(1_000, 0, |now_ms| follower(turn, now_ms));
         assert_eq!(asks(0), [500, 650, 800, 950].map(|ms| (ms, Advice::AskForVotes)));
         assert_eq!(asks(1), [560, 770, 980].map(|ms| (ms, Advice::AskForVotes)));
+    }
+
+    #[test]
+    fn turns_grow_with_the_flush_time() {
+        let first_request_ms = |turn| {
+            let timeouts = Timeouts::new(1_333, 10_000).with_flush_ms(1_000);
+            let mut timer = Timer { timeouts, ..Timer::default() };
+            (0..).step_by(10).find(|ms| timer.check(10, 1, follower(turn, *ms)).0 == Advice::AskForVotes)
+        };
+        assert_eq!([0, 1, 2].map(first_request_ms), [7_000, 8_500, 10_000].map(Some));
     }
 
     #[test]

@@ -42,8 +42,8 @@ const RELINK_PAUSE: Duration = Duration::from_millis(2);
 const REDIAL_INTERVAL: Duration = Duration::from_millis(25);
 /// The pause after a leader has refused this member: it was retired, or the leader has not learned of it yet.
 const REFUSED_INTERVAL: Duration = Duration::from_millis(500);
-/// The time for which this module requests votes after the leader has closed the link. Afterwards, `elections.rs`
-/// requests them.
+/// The time for which this module requests votes after the leader has closed the link, without the wait for this voter's
+/// turn. Afterwards, `elections.rs` requests them.
 const ELECTION_HINTS_MAX: Duration = Duration::from_millis(500);
 /// The pause between two requests for votes, and the time limit for an answer from a leader that closed the link.
 const ELECTION_HINT_INTERVAL: Duration = Duration::from_millis(25);
@@ -259,25 +259,36 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             let is_later = metrics.vote.leader_id.term > term;
             metrics.current_leader.is_some_and(|leader| leader != lost.0 || is_later)
         });
-        let hints = async {
-            tokio::select! {
-                biased;
-                _ = replaced => {}
-                () = self.ask_for_votes(lost) => {}
+        let Some(turn) = self.turn_after(lost) else {
+            return;
+        };
+        let patience = async {
+            R::sleep(ELECTION_HINTS_MAX).await;
+            // A leader that still sends heartbeats needs a new link at once.
+            if self.core.checks.since_leader_ms() > LEADER_LEASE_MS {
+                R::sleep(turn).await;
             }
         };
-        // After this timeout, `elections.rs` decides when to request votes.
-        let _ = R::timeout(ELECTION_HINTS_MAX, hints).await;
+        tokio::select! {
+            biased;
+            _ = replaced => {}
+            () = self.ask_for_votes(lost, turn) => {}
+            () = patience => {}
+        }
     }
 
-    async fn ask_for_votes(&self, lost: MemberId) {
-        let me = self.core.member.id();
-        let voters: Vec<MemberId> =
-            self.core.raft.voter_ids().map(MemberId).filter(|voter| *voter != lost).collect();
-        let Some(turn) = voters.iter().position(|voter| *voter == me) else { return };
-        let stagger =
-            ELECTION_STAGGER.max(Duration::from_millis(self.core.leader_round_trip.lock().call_ms()));
-        let mut is_gone = false;
+    /// Returns how much later than the first voter this one campaigns, or `None` if it has no vote.
+    fn turn_after(&self, lost: MemberId) -> Option<Duration> {
+        let me = self.core.member.id().0;
+        let turn =
+            self.core.raft.voter_ids().filter(|voter| *voter != lost.0).position(|voter| voter == me)?;
+        let turn_ms =
+            self.core.leader_round_trip.lock().call_ms().max(self.core.flushes.timeouts().turn_ms());
+        Some(ELECTION_STAGGER.max(Duration::from_millis(turn_ms)) * turn as u32)
+    }
+
+    async fn ask_for_votes(&self, lost: MemberId, turn: Duration) {
+        let (mut is_gone, mut turn_left) = (false, Some(turn));
         loop {
             match self.probe_leader(lost).await {
                 ProbeResult::Answers => return,
@@ -292,9 +303,13 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 }
                 ProbeResult::Silent | ProbeResult::Gone => {}
             }
-            // If another candidate has requested votes meanwhile, wait as long for it as for a leader.
-            while let Some(left) = self.wait_left().await {
-                R::sleep(left + ELECTION_MARGIN + stagger * turn as u32).await;
+            // If another candidate has requested votes meanwhile, wait as long for it as for a leader. Voters that notice
+            // the loss late have nothing left to wait for, but must not campaign together.
+            while let Some(pause) =
+                self.wait_left().await.map(|left| left + ELECTION_MARGIN + turn).or(turn_left)
+            {
+                turn_left = None;
+                R::sleep(pause).await;
             }
             if self.core.raft.trigger().elect(true).await.is_err() {
                 return;

@@ -85,7 +85,7 @@ impl Timeouts {
     /// Returns the length of that pause, which covers the turns of nine voters. The leader then sends heartbeats for just as
     /// long, in case no other one could be elected.
     pub(crate) fn heartbeat_pause_ms(self) -> u64 {
-        self.leader_silence_ms() + 1_000
+        self.leader_silence_ms() + 500 + (8 * self.turn_ms()).max(500)
     }
 
     /// Returns how long a write waits for a silent quorum before Raft may refuse it: nearly until an election. A refused
@@ -102,6 +102,12 @@ impl Timeouts {
     /// Returns the time that an election spends on disks: the candidate and then a voter each finish a flush and save a vote.
     pub(crate) fn election_ms(self) -> u64 {
         2 * self.durable_ms()
+    }
+
+    /// Returns the time that slow disks need between the campaigns of two voters. A candidate asks for votes after one or two
+    /// flushes, and its requests must arrive before those of the next one.
+    pub(crate) fn turn_ms(self) -> u64 {
+        self.flush_ms * 3 / 2
     }
 
     /// Returns the time limit for the answer to a request for a vote. A voter may have to wait for two flushes.
