@@ -21,7 +21,7 @@ const RULES: [(&str, Rules); 8] = [
     ("server/consensus/src/lib.rs", Rules {
         layers: &[
             "timeouts", "disk_health options proposals", "runtime", "leader_changes lease types", "fault", "replica", "transport", "member space",
-            "admin_error history snapshots", "raft", "core", "elections membership", "leadership", "link log_size", "handle",
+            "admin_error history snapshots", "raft", "core", "elections log_queue membership", "leadership", "link log_size", "handle",
         ],
         exceptions: &[],
     }),

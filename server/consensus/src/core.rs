@@ -159,6 +159,11 @@ impl<R: AsyncRuntime> Core<R> {
         (Some(first) <= metrics.last_log_index).then_some(first)
     }
 
+    /// Whether Raft waits for the disk to save the vote of a later term. Until then, it reports its former role and leader.
+    pub(crate) fn is_leaving_term(&self) -> bool {
+        self.flushes.has_vote_after(self.raft.metrics().borrow_watched().current_term)
+    }
+
     pub(crate) fn leads(&self, term: u64) -> bool {
         self.raft.as_leader().is_ok_and(|leader| leader.term() == term)
     }

@@ -1,6 +1,12 @@
 //! Deliberate bugs for tests that need more than one line of code; see [`zke_tree::fault`]. Never part of a released
 //! program.
 
+use std::cell::Cell;
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::Duration;
+use std::{env, thread};
+
 use openraft::impls::EntryPayload;
 use zke_storage::{Disk, Entry, Log, LogId, Payload, StorageError};
 use zke_tree::Applied;
@@ -15,6 +21,37 @@ const CHANGES_PER_LOST_WATCH: u32 = 10_000;
 /// The number of the change whose events `lost-watch` omits. It is low, so that most runs reach it: leaders in the
 /// simulation rarely apply more than a hundred changes.
 const LOST_CHANGE: u32 = 60;
+
+/// Whether a thread is still blocked.
+pub type IsBlocked = Box<dyn Fn() -> bool + Send>;
+
+thread_local! {
+    static BLOCK: Cell<fn(IsBlocked)> = const { Cell::new(sleep_while) };
+}
+
+/// Sets how [`block_thread_while`] blocks this thread. A simulation pauses the tasks that a real thread would have.
+pub fn block_threads_with(block: fn(IsBlocked)) {
+    BLOCK.set(block);
+}
+
+pub(crate) fn block_thread_while(is_blocked: IsBlocked) {
+    BLOCK.get()(is_blocked);
+}
+
+fn sleep_while(is_blocked: IsBlocked) {
+    while is_blocked() {
+        thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Blocks Raft's thread for as long as the file exists that `ZKE_BLOCK_RAFT` names.
+pub(crate) fn block_raft_on_request() {
+    static FILE: LazyLock<Option<PathBuf>> =
+        LazyLock::new(|| env::var_os("ZKE_BLOCK_RAFT").map(PathBuf::from));
+    if let Some(file) = &*FILE {
+        block_thread_while(Box::new(|| file.exists()));
+    }
+}
 
 /// `reused-id`: every disk that a pod ever gets has the same member id.
 pub(crate) fn member_id(name: &str, fresh_member_id: u64) -> u64 {

@@ -17,6 +17,7 @@ mod follow;
 mod histories;
 mod leader_watch;
 pub(crate) mod log_reading;
+mod raft_thread;
 pub(crate) mod restoration;
 pub(crate) mod service;
 pub(crate) mod start;
@@ -36,6 +37,7 @@ use zke_tree::{Command, Configuration, EnsembleId, LogIndex, Origin, State};
 
 use self::acceptor::Acceptor;
 use self::capture::{Archives, Capture};
+use self::raft_thread::RaftThread;
 use self::start::{MemberParts, Setup, StartError};
 use crate::admin_error::{AdminError, failed};
 use crate::core::Core;
@@ -45,6 +47,7 @@ use crate::leadership::{Leadership, leader};
 use crate::link::LeaderLink;
 use crate::link::barriers::{Barriers, Request};
 use crate::link::serving::{NotServing, Serving, ServingState};
+use crate::log_queue::LogQueue;
 use crate::log_size;
 use crate::membership::configuration;
 use crate::membership::promises::Promises;
@@ -96,7 +99,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             opened;
         let (space, log_room) = (volume_watch.space.clone(), volume_watch.log_room.clone());
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
-        let leadership = Leadership::new(core.clone(), space.clone(), log_room.clone(), sole_member);
+        let log_queue = Arc::new(LogQueue::new(core.clone(), log_room.clone()));
+        let raft_thread = RaftThread::new(core.clone(), sole_member.clone());
+        let leadership =
+            Leadership::new(core.clone(), space.clone(), log_room.clone(), log_queue.clone(), sole_member);
         let leadership = Arc::new(leadership);
         let serving = Arc::new(ServingState::new(
             core.clone(),
@@ -117,6 +123,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             snapshots: snapshots.clone(),
             space: space.clone(),
             log_room: log_room.clone(),
+            log_queue,
+            append_streams: Default::default(),
+            waiting_stream: Default::default(),
+            raft_thread,
             note: Default::default(),
             is_leaving: Default::default(),
         });
@@ -156,7 +166,6 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         if core.options.has_archiver {
             log_room.keep_from(0, core.clock.boot_ms());
         }
-        // Purging has its own task, because it waits for a lock that is held while files are deleted and renamed.
         let (purging, room, flushes) = (parts.clone(), log_room.clone(), volume_watch.flushes.clone());
         detach::<R>(async move {
             let Parts { core, leadership, space, .. } = &*purging;
@@ -164,7 +173,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         });
         let looking = parts.clone();
         detach::<R>(async move {
-            let Parts { core, leadership, serving, addresses, stalls, .. } = &*looking;
+            let Parts { core, leadership, serving, addresses, stalls, acceptor, .. } = &*looking;
             let checks = async {
                 futures::join!(
                     leader_watch::run(core),
@@ -174,6 +183,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     volume_watch.run(core),
                     monitors::run(leadership, stalls, is_full),
                     update_addresses(core, addresses),
+                    acceptor.raft_thread.run(),
                 )
             };
             // These futures must be polled in this order and in one task: see `Checks::next`.
@@ -368,13 +378,13 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Checks a stream that another member opened. `certified_name` is the member's name in its certificate,
     /// if it has one. Returns the future that serves the stream.
-    pub fn accept(
+    pub async fn accept(
         &self,
         hello: Hello,
         certified_name: Option<&str>,
         stream: FrameStream,
     ) -> Result<impl Future<Output = ()> + Send + use<R>, Refusal> {
-        self.parts.acceptor.check_hello(&hello, certified_name)?;
+        self.parts.acceptor.check_hello(&hello, certified_name).await?;
         Ok(self.parts.acceptor.clone().serve_stream(hello, stream))
     }
 

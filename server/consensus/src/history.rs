@@ -12,6 +12,7 @@
 //! Without an old disk, only the second case occurs: a leader has all entries that were committed up to its term.
 
 mod dispute;
+mod entries;
 pub(crate) mod frames;
 pub(crate) mod outline;
 
@@ -25,10 +26,12 @@ use zke_storage::{Disk, Entry, HistoryNote, LogId, Payload, StorageError};
 use zke_tree::{Origin, Proposal};
 
 use self::dispute::Dispute;
+use self::entries::Entries;
 use self::outline::{Log, Outline, Sample};
 use crate::member::Member;
 use crate::replica::Replica;
 use crate::runtime::clock::Clock;
+use crate::runtime::worker::Worker;
 use crate::space::log_room::LogRoom;
 use crate::types::stored::{from_raft, to_raft_entry};
 
@@ -48,6 +51,7 @@ pub(crate) struct History {
     noted: HistoryNote,
     persist: Mutex<Persist>,
     dispute: Mutex<Dispute>,
+    worker: Worker,
 }
 
 impl History {
@@ -59,6 +63,7 @@ impl History {
         member: Arc<Member>,
         replica: Arc<Replica>,
         clock: Arc<dyn Clock>,
+        worker: Worker,
     ) -> io::Result<History> {
         let id = member.id();
         let mut noted = HistoryNote::load(&disk, id).map_err(io::Error::other)?;
@@ -81,6 +86,7 @@ impl History {
             noted,
             persist: Mutex::new(persist),
             dispute: Mutex::default(),
+            worker,
         })
     }
 
@@ -99,27 +105,52 @@ impl History {
         self.replica.last_applied().map(from_raft).max(self.noted.committed)
     }
 
-    pub(crate) fn outline(&self) -> Outline {
-        // The commands are read first, so that none of them is later than the committed entry.
+    /// Returns the last committed command of each origin, and then an index that includes them all.
+    pub(crate) fn commands(&self) -> (Vec<(Origin, u64)>, Option<LogId>) {
         let marks: Vec<_> = self.replica.summary().marks().collect();
         let latest = self.noted.last_command.into_iter().chain(self.replica.last_command());
-        let commands = latest.chain(marks).take(COMMANDS_MAX).collect();
-        let committed = self.committed();
-        Outline {
-            incarnation: self.member.origin().incarnation,
-            committed: committed.map(|committed| committed.index),
-            samples: self.own_log().samples(committed),
-            commands,
-        }
+        (latest.chain(marks).take(COMMANDS_MAX).collect(), self.committed())
+    }
+
+    pub(crate) async fn outline(self: &Arc<Self>) -> io::Result<Outline> {
+        let outline = |history: &History, entries: &Entries<'_>| {
+            let (commands, committed) = history.commands();
+            Outline {
+                incarnation: history.member.origin().incarnation,
+                committed: committed.map(|committed| committed.index),
+                samples: history.own_log(entries).samples(committed),
+                commands,
+            }
+        };
+        self.read(outline).await
     }
 
     /// Whether this member, which leads in `term`, has the history of another member.
-    pub(crate) fn contains(&self, term: u64, other: &Outline) -> bool {
-        self.own_log().contains(term, other, || self.has_commands(other))
+    pub(crate) async fn contains(self: &Arc<Self>, term: u64, other: Outline) -> io::Result<bool> {
+        let contains = move |history: &History, entries: &Entries<'_>| {
+            history.own_log(entries).contains(term, &other, || history.has_commands(entries, &other))
+        };
+        self.read(contains).await
     }
 
-    fn own_log(&self) -> Log<impl Fn(u64) -> Option<Sample>> {
-        let sample_at = |index| entry_at(&self.log, index).ok().flatten().map(|entry| Sample::of(&entry));
+    /// Runs `read` with the entries in memory. If it needs others, runs it again on a thread that may wait for the disk.
+    async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl Fn(&History, &Entries<'_>) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        {
+            let entries = Entries::in_memory(&self.log);
+            let result = read(self, &entries);
+            if !entries.has_missed() {
+                return Ok(result);
+            }
+        }
+        let history = self.clone();
+        self.worker.run(move || read(&history, &Entries::on_disk(&history.log))).await
+    }
+
+    fn own_log(&self, entries: &Entries<'_>) -> Log<impl Fn(u64) -> Option<Sample>> {
+        let sample_at = |index: u64| entries.read(index..index.saturating_add(1), 0).first().map(Sample::of);
         // After a snapshot was installed, the log may still have uncommitted entries before it.
         let is_superseded =
             |applied: &LogId| sample_at(applied.index).is_none_or(|sample| sample.id != *applied);
@@ -129,13 +160,13 @@ impl History {
     }
 
     /// Whether the state and the log have the commands of an outline. True if too much of the log is not applied yet.
-    fn has_commands(&self, other: &Outline) -> bool {
+    fn has_commands(&self, entries: &Entries<'_>, other: &Outline) -> bool {
         // The summary changes before the index does.
         let unapplied =
             self.replica.applied_index() + 1..other.committed.map_or(0, |index| index.saturating_add(1));
         let mut logged = BTreeMap::<Origin, u64>::new();
         if !unapplied.is_empty() {
-            let entries = self.log.entries(unapplied.clone(), READ_BYTES_MAX).unwrap_or_default();
+            let entries = entries.read(unapplied.clone(), READ_BYTES_MAX);
             if entries.len() as u64 != unapplied.end - unapplied.start {
                 return true;
             }
@@ -160,10 +191,13 @@ impl History {
     }
 
     /// Returns the index of the first entry in the log whose term is above `term`.
-    pub(crate) fn first_after_term(&self, term: u64) -> Option<u64> {
-        let last = self.log.last().filter(|last| last.term > term)?;
-        let first = self.log.purged().map_or(0, |purged| purged.index + 1);
-        (first <= last.index).then(|| self.own_log().start_of(term + 1, first..last.index + 1))
+    pub(crate) async fn first_after_term(self: &Arc<Self>, term: u64) -> io::Result<Option<u64>> {
+        let find = move |history: &History, entries: &Entries<'_>| {
+            let last = history.log.last().filter(|last| last.term > term)?;
+            let first = history.log.purged().map_or(0, |purged| purged.index + 1);
+            (first <= last.index).then(|| history.own_log(entries).start_of(term + 1, first..last.index + 1))
+        };
+        self.read(find).await
     }
 
     /// Called when this member has met another history, and no quorum has decided between them.
@@ -192,6 +226,12 @@ impl History {
     /// Applies this member's whole log to a replica that Raft does not use.
     pub(crate) fn apply_to(&self, replica: &Replica) -> io::Result<()> {
         apply_log(&self.log, replica, u64::MAX)
+    }
+
+    /// Like [`History::record`], for a thread that must not wait for the disk.
+    pub(crate) async fn record_on_worker(self: Arc<Self>) -> io::Result<()> {
+        let worker = self.worker.clone();
+        worker.run(move || self.record()).await?.map_err(io::Error::other)
     }
 
     /// Writes the note for the next process. Blocks while the disk works.

@@ -38,6 +38,7 @@ use zke_tree::{MemberId, Now, Origin};
 use self::sequencer::Sequencer;
 use self::session_clock::SessionClock;
 use crate::core::Core;
+use crate::log_queue::LogQueue;
 use crate::options::LEADER_LEASE_MS;
 use crate::raft::sole_member::SoleMember;
 use crate::raft::sync_tracker::SyncTracker;
@@ -60,6 +61,7 @@ pub(crate) struct Leadership<R: AsyncRuntime> {
     core: Arc<Core<R>>,
     space: Arc<Space>,
     log_room: Arc<LogRoom>,
+    log_queue: Arc<LogQueue<R>>,
     sole_member: Arc<SoleMember>,
     /// `None` while this member does not lead.
     state: Mutex<Option<TermState<R>>>,
@@ -135,12 +137,14 @@ impl<R: AsyncRuntime> Leadership<R> {
         core: Arc<Core<R>>,
         space: Arc<Space>,
         log_room: Arc<LogRoom>,
+        log_queue: Arc<LogQueue<R>>,
         sole_member: Arc<SoleMember>,
     ) -> Leadership<R> {
         Leadership {
             core,
             space,
             log_room,
+            log_queue,
             sole_member,
             state: Mutex::new(None),
             growth_queue: GrowthQueue::new(),

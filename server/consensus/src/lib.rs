@@ -7,7 +7,8 @@
 //!
 //! Guarantees: an accepted command is applied once, and in the order of its origin, on every member, or the
 //! process ends before that. A read barrier is never older than the request for it. A member serves clients
-//! only with a valid lease from the leader, unless it is the only voter.
+//! only with a valid lease from the leader, unless it is the only voter. After the start, Raft's thread waits for a disk
+//! only for the small writes of a single server.
 //!
 //! This crate never reads the clock of the system, random numbers or sockets itself. Time, disk, network and
 //! the async runtime are parameters, so that a whole ensemble can run in one thread from one seed (see
@@ -18,7 +19,7 @@ mod core;
 mod disk_health;
 mod elections;
 #[cfg(feature = "fault")]
-mod fault;
+pub mod fault;
 mod handle;
 mod history;
 #[cfg(any(test, fuzzing))]
@@ -27,6 +28,7 @@ mod leader_changes;
 mod leadership;
 mod lease;
 mod link;
+mod log_queue;
 mod log_size;
 mod member;
 mod membership;

@@ -162,7 +162,10 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             opened = first_answer::<R, _, _>(|| self.addresses.open(address.clone(), hello.clone())) => opened,
             _ = replaced => Err(io::Error::other("it no longer leads")),
         };
-        opened.inspect_err(|error| self.core.member.on_refusal(error))
+        if let Err(error) = &opened {
+            self.core.member.on_refusal(error).await;
+        }
+        opened
     }
 
     /// Sends and receives on a link until it closes or another member leads.

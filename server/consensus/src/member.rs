@@ -9,15 +9,12 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
 use zke_admin::roles::Role;
 use zke_storage::{DiskState, Identity, StorageError};
 use zke_tree::{EnsembleId, MemberId, Origin, expect_apply_level};
 
+use crate::runtime::durable::Durable;
 use crate::transport::peer::{Hello, Refusal, StreamKind};
-
-/// Writes an identity, and returns after it is durable.
-type Persist = Box<dyn Fn(&Identity) -> Result<(), StorageError> + Send + Sync>;
 
 /// This process and its disk: the identity, the name for other members, and the incarnation.
 pub struct Member {
@@ -25,26 +22,23 @@ pub struct Member {
     /// Whether a blank disk joins an ensemble whose membership contains its id. True if there is no operator.
     joins_by_itself: bool,
     newest_apply_level: u32,
-    identity: Mutex<Identity>,
-    keep: Persist,
+    identity: Durable<Identity>,
     is_isolated: AtomicBool,
     is_handing_back: AtomicBool,
 }
 
 impl Member {
-    pub fn new(
+    pub(crate) fn new(
         name: String,
         joins_by_itself: bool,
         newest_apply_level: u32,
-        identity: Identity,
-        keep: Persist,
+        identity: Durable<Identity>,
     ) -> Member {
         Member {
             name,
             joins_by_itself,
             newest_apply_level,
-            identity: Mutex::new(identity),
-            keep,
+            identity,
             is_isolated: AtomicBool::new(false),
             is_handing_back: AtomicBool::new(false),
         }
@@ -59,69 +53,69 @@ impl Member {
     }
 
     pub fn identity(&self) -> Identity {
-        self.identity.lock().clone()
+        self.identity.read().clone()
     }
 
     pub fn id(&self) -> MemberId {
-        self.identity.lock().member
+        self.identity.read().member
     }
 
     pub fn origin(&self) -> Origin {
-        let identity = self.identity.lock();
+        let identity = self.identity.read();
         Origin { member: identity.member, incarnation: identity.incarnation }
     }
 
     /// Makes the disk part of `ensemble`. The change is durable when this function returns. Repeating it for
     /// the same ensemble changes nothing.
-    pub fn adopt(&self, ensemble: EnsembleId, state: DiskState) -> Result<(), AdoptError> {
-        let mut identity = self.identity.lock();
-        match identity.ensemble {
-            Some(own) if own == ensemble => return Ok(()),
-            Some(own) => return Err(AdoptError::OtherEnsemble { own, asked: ensemble }),
-            None => {}
+    pub async fn adopt(&self, ensemble: EnsembleId, state: DiskState) -> Result<(), AdoptError> {
+        let adopt = move |identity: &mut Identity| {
+            if identity.ensemble.is_none() {
+                (identity.ensemble, identity.state) = (Some(ensemble), state);
+            }
+        };
+        match self.identity.change(adopt).await?.ensemble {
+            Some(own) if own != ensemble => Err(AdoptError::OtherEnsemble { own, asked: ensemble }),
+            _ => Ok(()),
         }
-        let adopted = Identity { ensemble: Some(ensemble), state, ..identity.clone() };
-        (self.keep)(&adopted)?;
-        *identity = adopted;
-        Ok(())
     }
 
     /// Records that this id was removed from its ensemble forever. Durable when this function returns.
-    pub fn retire(&self) -> Result<(), StorageError> {
-        self.set_state(DiskState::Retired)
+    pub async fn retire(&self) -> Result<(), StorageError> {
+        let retire = |identity: &mut Identity| {
+            if !identity.state.has_left() {
+                identity.state = DiskState::Retired;
+            }
+        };
+        self.identity.change(retire).await.map(drop)
     }
 
     /// Makes a retired disk blank at the next start. Durable when this function returns.
-    pub fn renew(&self) -> Result<(), StorageError> {
-        self.set_state(DiskState::Renewing)
+    pub async fn renew(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Renewing).await
     }
 
     /// Makes a renewed disk join the ensemble whose id it has kept. Durable when this function returns.
-    pub fn rejoin(&self) -> Result<(), StorageError> {
-        self.set_state(DiskState::Joining)
+    pub async fn rejoin(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Joining).await
     }
 
     /// Records that the state on this disk differs from that of the others. Durable when this function
     /// returns.
-    pub fn diverge(&self) -> Result<(), StorageError> {
-        self.set_state(DiskState::Diverged)
+    pub async fn diverge(&self) -> Result<(), StorageError> {
+        self.set_state(DiskState::Diverged).await
     }
 
-    fn set_state(&self, state: DiskState) -> Result<(), StorageError> {
-        let mut identity = self.identity.lock();
-        let changed = Identity { state, ..identity.clone() };
-        (self.keep)(&changed)?;
-        *identity = changed;
-        Ok(())
+    async fn set_state(&self, state: DiskState) -> Result<(), StorageError> {
+        self.identity.change(move |identity| identity.state = state).await.map(drop)
     }
 
     /// Handles another member's refusal of a stream, and retires this disk if the refusal says that its id is retired.
     /// A member that was down during its removal never receives the log entry about it.
-    pub fn on_refusal(&self, error: &io::Error) {
+    pub async fn on_refusal(&self, error: &io::Error) {
         if !matches!(Refusal::of(error), Some(Refusal::Retired)) || self.is_retired() {
             return;
         }
-        match self.retire() {
+        match self.retire().await {
             Ok(()) => tracing::warn!("another member reports that this disk was retired from the ensemble"),
             Err(error) => tracing::error!(%error, "cannot record that this disk was retired"),
         }
@@ -130,7 +124,7 @@ impl Member {
     /// Whether this disk is retired, and the probe is an invitation from its own ensemble: see
     /// [`Member::invitation_hello`].
     pub fn may_rejoin(&self, probe: &Hello) -> bool {
-        let own = self.identity.lock();
+        let own = self.identity.read();
         self.joins_by_itself
             && own.state == DiskState::Retired
             && own.ensemble.is_some()
@@ -139,7 +133,7 @@ impl Member {
 
     /// Whether this member was removed from its ensemble.
     pub fn is_retired(&self) -> bool {
-        self.identity.lock().state.has_left()
+        self.identity.read().state.has_left()
     }
 
     /// Ends this member's part in Raft, because its history conflicts with a leader's: see [`crate::history`]. It then
@@ -174,7 +168,7 @@ impl Member {
     /// The hello of a stream to `to`.
     pub fn hello(&self, kind: StreamKind, to: MemberId) -> io::Result<Hello> {
         self.expect_allowed(kind)?;
-        let identity = self.identity.lock();
+        let identity = self.identity.read();
         let blank =
             || io::Error::new(io::ErrorKind::NotConnected, "this disk is blank: it has no ensemble yet");
         Ok(Hello {
@@ -196,7 +190,7 @@ impl Member {
 
     /// The hello of a probe. It names no ensemble, because that would make it an invitation.
     pub fn probe_hello(&self) -> Hello {
-        let identity = self.identity.lock();
+        let identity = self.identity.read();
         Hello {
             kind: StreamKind::Probe,
             ensemble: None,
@@ -209,11 +203,11 @@ impl Member {
     }
 
     /// Checks a hello. A blank disk joins the ensemble of the sender if it may.
-    pub fn check_hello(&self, hello: &Hello, known: SenderInfo<'_>) -> Result<(), Refusal> {
+    pub async fn check_hello(&self, hello: &Hello, known: SenderInfo<'_>) -> Result<(), Refusal> {
         self.expect_allowed(hello.kind)?;
-        let verdict = judge(hello, &self.identity.lock(), self.joins_by_itself, known)?;
+        let verdict = judge(hello, &self.identity.read(), self.joins_by_itself, known)?;
         if let Some(ensemble) = verdict {
-            self.adopt(ensemble, DiskState::Joining).map_err(|error| match error {
+            self.adopt(ensemble, DiskState::Joining).await.map_err(|error| match error {
                 AdoptError::OtherEnsemble { .. } => Refusal::WrongEnsemble,
                 AdoptError::Storage(error) => Refusal::Storage(error),
             })?;
@@ -283,6 +277,7 @@ fn judge(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::worker::Worker;
 
     const ENSEMBLE: EnsembleId = EnsembleId([1; 16]);
 
@@ -355,7 +350,7 @@ mod tests {
     fn only_an_invitation_renews_a_retired_disk() {
         let member = |state| {
             let identity = Identity { state, ..identity(Some(ENSEMBLE)) };
-            Member::new("server.1".to_owned(), true, 1, identity, Box::new(|_: &Identity| Ok(())))
+            Member::new("server.1".to_owned(), true, 1, Durable::new(identity, Worker::Inline, |_| Ok(())))
         };
         let (retired, other) = (member(DiskState::Retired), member(DiskState::Member));
         assert!(!retired.may_rejoin(&other.probe_hello()));

@@ -24,6 +24,8 @@ pub struct Options {
     pub session_timeout_ms_min: u64,
     /// `syncLimit` × `tickTime`: the longest stall that a member tolerates. See [`Timeouts`].
     pub sync_limit_ms: u64,
+    /// The size of the entries that may wait for the next flush of the log. The flush in progress can have as many again.
+    pub log_queue_bytes: u64,
     /// The time between two searches for containers and TTL nodes that have to be deleted, in milliseconds.
     pub container_check_interval_ms: u64,
     /// A snapshot is taken after this many applied entries. Without a number, the interval grows with the tree.
@@ -81,6 +83,7 @@ impl Default for Options {
         Options {
             session_timeout_ms_min: 4_000,
             sync_limit_ms: 10_000,
+            log_queue_bytes: Options::LOG_QUEUE_BYTES,
             // The same default as in ZooKeeper.
             container_check_interval_ms: 60_000,
             snapshot_entries: None,
@@ -103,6 +106,9 @@ impl Default for Options {
 }
 
 impl Options {
+    /// The queue fills only if the disk is slower than the network, and a longer one would then only increase the latency.
+    pub const LOG_QUEUE_BYTES: u64 = 16 << 20;
+
     /// Returns the length of the serving lease, in milliseconds. The leader may delay a grant until its next heartbeat,
     /// so a lease that is shorter than its own could end before it is renewed.
     pub(crate) fn lease_ms(&self) -> u64 {

@@ -2,8 +2,10 @@
 
 pub(crate) mod checks;
 pub mod clock;
+pub(crate) mod durable;
 pub(crate) mod flushes;
 pub(crate) mod latest;
+pub(crate) mod pulse;
 pub(crate) mod worker;
 
 use openraft::AsyncRuntime;

@@ -465,7 +465,7 @@ fn write_all<D: Disk>(
 fn load(content: impl Read + Send, worker: &Worker) -> io::Result<State> {
     match worker {
         Worker::Inline => restore(content),
-        Worker::Thread(_) => loading::load(content),
+        Worker::Thread(_) | Worker::Pool(_) => loading::load(content),
     }
 }
 

@@ -361,7 +361,7 @@ impl Admin for Service {
         let member = self.member(&request, Method::Join)?;
         let asked = request.get_ref();
         let id = ensemble_id(&asked.ensemble_id)?;
-        member.join(id, MemberId(asked.expect_member_id)).map_err(refused)?;
+        member.join(id, MemberId(asked.expect_member_id)).await.map_err(refused)?;
         Ok(Response::new(api::JoinResponse {}))
     }
 

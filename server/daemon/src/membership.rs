@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::bail;
+use parking_lot::Mutex;
 use zke_admin::roles::Identities;
 use zke_consensus::transport::grpc::{Credentials, PemFiles, Security};
 use zke_consensus::{Configured, InitialServer, PeerNode};
@@ -15,6 +16,7 @@ use crate::config::{
     BindRetry, Callers, Config, Ensemble as Members, Listen, Managed, PeerListenConfig, PeerTls, QuorumTls,
     Role, Server, ServerId,
 };
+use crate::files::followed_files::reload_regularly;
 use crate::tls::{TlsError, member};
 
 /// The member name of a standalone server.
@@ -146,7 +148,7 @@ impl Membership {
                 Err(source) if source.kind() == io::ErrorKind::PermissionDenied => {
                     return Err(TlsError::Read { path: managed.tls.key.clone(), source });
                 }
-                _ => Security::Tls(Arc::new(credentials(managed))),
+                _ => Security::Tls(Arc::new(cached_credentials(managed)?)),
             },
         })
     }
@@ -170,7 +172,23 @@ pub(crate) fn credentials(managed: &Managed) -> Credentials {
     }
 }
 
+/// Like [`credentials`], for Raft's thread: another thread reads the files. While it cannot, the previous ones are used.
+fn cached_credentials(managed: &Managed) -> Result<Credentials, TlsError> {
+    let Credentials { identities, load } = credentials(managed);
+    let last = Arc::new(Mutex::new(load()));
+    let reload = move |last: &Mutex<io::Result<PemFiles>>| {
+        let (read, mut last) = (load(), last.lock());
+        if read.is_ok() || last.is_err() {
+            *last = read;
+        }
+    };
+    reload_regularly(&last, reload).map_err(|error| TlsError::Setup(Box::new(error)))?;
+    let copy = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
+    Ok(Credentials { identities, load: Box::new(move || last.lock().as_ref().cloned().map_err(copy)) })
+}
+
 fn load(files: &PeerTls) -> io::Result<PemFiles> {
+    zke_storage::disk::waits::expect_allowed();
     let read = |path: &Path| {
         std::fs::read(path)
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))

@@ -1,6 +1,7 @@
 //! Start and shutdown of the process: what runs on which runtime, and in which order it stops.
 //!
 //! Raft and the streams between members have a runtime of their own, so that no burst of clients delays a heartbeat.
+//! After the start, its thread must not use a disk, which debug builds check.
 //! The admin API has one too, because callers with few permissions, such as backups, can keep its thread busy.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
@@ -22,6 +23,7 @@ use zke_front::hub::Hub;
 use zke_front::telemetry::audit::Audit;
 use zke_front::telemetry::stats::Stats;
 use zke_net::causes::chain;
+use zke_storage::disk::waits;
 use zke_storage::{DiskState, Identity, RealDisk, StorageError};
 use zke_tree::newest_apply_level;
 
@@ -155,7 +157,8 @@ async fn serve(
         Ok(()) => {
             let setup =
                 setup(&config, &members, disk.clone(), log_disk, Arc::clone(&hub), Arc::clone(&transport));
-            let starting = raft.spawn(MemberHandle::start(Setup { swap, ..setup }));
+            let starting =
+                raft.spawn(MemberHandle::start(Setup { swap, ..setup }).inspect(|_| waits::forbid()));
             // The disk is safe at every point of a start, as after a crash.
             let Some(started) = signalled.run_until_cancelled(starting).await else {
                 return Ok(StopReason::Stopped);
@@ -406,6 +409,7 @@ fn setup(
             session_timeout_ms_min,
             sync_limit_ms: u64::from(config.sync_limit_ticks.unsigned_abs())
                 * u64::from(config.client_options.tick_ms.unsigned_abs()),
+            log_queue_bytes: Options::LOG_QUEUE_BYTES,
             container_check_interval_ms,
             snapshot_entries,
             // Keep a fifth of the entries between two snapshots, as the default settings do.

@@ -112,6 +112,7 @@ impl<R: AsyncRuntime> Clients<R> {
     pub async fn run(self: &Arc<Self>) {
         tokio::select! {
             biased;
+            () = self.member.watch_raft() => {}
             () = self.follow_serving() => {}
             () = Arc::clone(self).run_thread(Arc::clone(&self.relay)) => {}
             () = self.run_periodic_checks() => {}

@@ -12,6 +12,8 @@
 
 #[cfg(feature = "fault")]
 mod crash;
+#[cfg(feature = "fault")]
+mod delay;
 mod flushes;
 pub mod links;
 pub mod owner;
@@ -19,6 +21,7 @@ mod point;
 mod read_only;
 mod real;
 mod sim;
+pub mod waits;
 
 use std::io;
 

@@ -169,8 +169,13 @@ impl<D: Disk> Log<D> {
     /// Fails with [`StorageError::OutOfOrder`] if an operation violated the order of the log. After any error, the log
     /// refuses all further operations.
     pub fn flush(&mut self) -> Result<(), StorageError> {
-        let records = std::mem::take(&mut self.pending);
+        let records = self.begin_flush();
         self.write(&records)
+    }
+
+    fn begin_flush(&mut self) -> Vec<NumberedRecord> {
+        self.view.begin_flush();
+        std::mem::take(&mut self.pending)
     }
 
     fn write(&mut self, records: &[NumberedRecord]) -> Result<(), StorageError> {
@@ -236,9 +241,14 @@ impl<D: Disk> LogReader<D> {
         Ok(found.filter(|found| if index == snapshot.index { *found != snapshot } else { *found > snapshot }))
     }
 
-    /// Whether the entry at `index` and all after it can be read without the disk.
-    pub fn is_in_memory(&self, index: u64) -> bool {
-        self.view.is_in_memory(index)
+    /// Like [`LogReader::entries`], without the disk. Returns `None` if the first entry is not in memory.
+    pub fn cached_entries(&self, range: Range<u64>, max_bytes: usize) -> Option<Vec<Entry>> {
+        self.view.cached_entries(range, max_bytes)
+    }
+
+    /// The memory of the entries that wait for a flush to begin. The log accepts any amount, so its callers must limit it.
+    pub fn queued_bytes(&self) -> u64 {
+        self.view.queued_bytes()
     }
 
     /// The last appended entry, or the last purged one if the log is empty.

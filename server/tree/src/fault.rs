@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 44] = [
+pub const MUTANTS: [&str; 46] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -65,6 +65,8 @@ pub const MUTANTS: [&str; 44] = [
     "uncommitted-archived",
     "hung-disk-unreported",
     "held-too-long",
+    "full-queue-blocks",
+    "front-waits-for-raft",
     "uncompared-history",
     "ids-alone-compared",
     "unconfirmed-conflict",

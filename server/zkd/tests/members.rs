@@ -9,6 +9,7 @@ mod chart;
 mod conversion;
 mod emptied;
 mod encryption;
+mod hangs;
 mod image;
 mod keeper;
 mod library;

@@ -236,7 +236,7 @@ impl SimNetwork {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
         let (callers, listeners) = self.stream(ends);
-        let serving = time.run(async { ensemble.accept(hello, None, listeners) }).await?;
+        let serving = time.run(ensemble.accept(hello, None, listeners)).await?;
         SimRuntime::spawn(time.run(serving));
         Ok(callers)
     }

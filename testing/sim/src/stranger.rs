@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures::FutureExt as _;
 use zke_consensus::AsyncRuntime;
 use zke_consensus::transport::peer::{FrameStream, Hello, StreamKind};
 use zke_sim_runtime::SimRuntime;
@@ -50,7 +51,9 @@ pub fn propose(world: &World, member: usize, commands: Vec<Command>) -> bool {
         to: Some(identity.member),
     };
     let (near, far) = FrameStream::pair();
-    let Ok(serving) = ensemble.accept(hello, None, far) else { return false };
+    let accepted =
+        ensemble.accept(hello, None, far).now_or_never().expect("a member needs no disk for a hello");
+    let Ok(serving) = accepted else { return false };
     let frame = proposal(commands);
     world.spawn(serving);
     world.spawn(async move {

@@ -3,29 +3,32 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::impls::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::{AsyncRuntime, Snapshot};
-use zke_storage::LogId;
+use zke_storage::{LogId, StorageError};
 use zke_tree::MemberId;
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
 
+use super::raft_thread::RaftThread;
 use crate::core::Core;
 use crate::disk_health::EnsembleDisks;
 use crate::history::History;
-use crate::history::outline::Outline;
 use crate::leader_changes::Motive;
 use crate::leadership::Leadership;
 use crate::link::serving::ServingState;
+use crate::log_queue::{LogQueue, Need};
 use crate::member::SenderInfo;
 use crate::membership::probe::ProbeAnswer;
 use crate::membership::promises::Promises;
+use crate::runtime::latest::Latest;
 use crate::snapshots::continuity::LacksCommands;
 use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::snapshots::{Snapshots, transfer};
@@ -41,9 +44,8 @@ const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of checks for room in the log: one second. The wait is limited because the leader cannot purge
 /// entries while it sends them.
 const ROOM_CHECKS_MAX: u32 = 50;
-/// Maximum size of the earlier requests of a stream that Raft may have queued. The check for room in the log does not count
-/// them, and Raft alone would queue 64 MiB. This is a quarter of the smallest segment.
-const QUEUED_BYTES_MAX: usize = 512 << 10;
+/// Time limit for the disk while an answer waits for it. The caller has opened another stream by then.
+const DISK_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Serves the streams from other members.
 pub(crate) struct Acceptor<R: AsyncRuntime> {
@@ -56,6 +58,11 @@ pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) space: Arc<Space>,
     pub(crate) log_room: Arc<LogRoom>,
+    pub(crate) log_queue: Arc<LogQueue<R>>,
+    /// The number of append streams so far, and the number of the latest one that has waited for the queue of the log.
+    pub(crate) append_streams: AtomicU64,
+    pub(crate) waiting_stream: Latest<u64>,
+    pub(crate) raft_thread: RaftThread<R>,
     /// See [`MemberHandle::set_note`](crate::MemberHandle::set_note).
     pub(crate) note: parking_lot::Mutex<String>,
     pub(crate) is_leaving: AtomicBool,
@@ -64,7 +71,11 @@ pub(crate) struct Acceptor<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Acceptor<R> {
     /// Checks a hello before anything else of the stream is read. `certified_name` is the name of the pod in
     /// the caller's certificate, if there is one.
-    pub(crate) fn check_hello(&self, hello: &Hello, certified_name: Option<&str>) -> Result<(), Refusal> {
+    pub(crate) async fn check_hello(
+        &self,
+        hello: &Hello,
+        certified_name: Option<&str>,
+    ) -> Result<(), Refusal> {
         if certified_name.is_some_and(|name| name != hello.from_name) {
             return Err(Refusal::WrongCertificate);
         }
@@ -87,7 +98,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
             let known = self.core.replica.summary();
             (known.is_retired(hello.from), known.apply_level)
         };
-        self.core.member.check_hello(hello, SenderInfo { retired, apply_level, name: name.as_deref() })
+        let known = SenderInfo { retired, apply_level, name: name.as_deref() };
+        // A blank disk records that it joins.
+        let checked = R::timeout(DISK_DEADLINE, self.core.member.check_hello(hello, known)).await;
+        let late = |_| StorageError::io("write to", "the data directory", io::ErrorKind::TimedOut.into());
+        checked.map_err(late).map_err(Refusal::Storage)?
     }
 
     /// Serves a stream whose hello was accepted, until one side ends it.
@@ -118,21 +133,16 @@ impl<R: AsyncRuntime> Acceptor<R> {
     /// until the entries that the log had at the arrival of its request are durable.
     async fn serve_append(self: Arc<Self>, from: MemberId, stream: FrameStream) -> io::Result<()> {
         let FrameStream { outgoing, incoming } = stream;
+        let number = self.append_streams.fetch_add(1, Relaxed);
         // Raft limits the number of unanswered requests.
         let earlier_appends = Arc::new(parking_lot::Mutex::new(VecDeque::new()));
         let requests = stream::unfold(
-            (self.clone(), FrameStream { outgoing: outgoing.clone(), incoming }, 0),
-            move |(inner, mut stream, mut queued_bytes)| async move {
+            (self.clone(), FrameStream { outgoing: outgoing.clone(), incoming }),
+            move |(inner, mut stream)| async move {
                 let mut frame = stream.incoming.recv().await?;
                 let disks = EnsembleDisks::take_from(&mut frame);
-                if queued_bytes > QUEUED_BYTES_MAX {
-                    // Raft answers after it has given all earlier entries to the log.
-                    inner.core.query(|_| ()).await?;
-                    queued_bytes = 0;
-                }
-                queued_bytes += frame.len();
-                let request = inner.admit_append(from, frame, &stream).await?;
-                Some(((request, disks), (inner, stream, queued_bytes)))
+                let request = inner.admit_append(from, number, frame, &stream).await?;
+                Some(((request, disks), (inner, stream)))
             },
         );
         let (flushes, arrivals) = (self.core.flushes.clone(), earlier_appends.clone());
@@ -143,7 +153,9 @@ impl<R: AsyncRuntime> Acceptor<R> {
             arrivals.lock().push_back(disks.is_none().then(|| flushes.last_append()));
             request
         });
-        let mut results = std::pin::pin!(self.core.raft.stream_append(requests));
+        // While the disk hangs, a leader abandons a stream in each second, and their results would wait until it is back.
+        let mut results =
+            std::pin::pin!(self.core.raft.stream_append(requests).take_until(outgoing.closed()));
         while let Some(result) = results.next().await {
             let result = result.map_err(io::Error::other)?;
             let mut answer = codec::encode_append_result(&result);
@@ -165,29 +177,57 @@ impl<R: AsyncRuntime> Acceptor<R> {
         Ok(())
     }
 
-    /// Decodes a request, and waits until the log has room for it. Returns `None` if its stream must be closed.
+    /// Decodes a request of the stream with this `number`, and waits until the log has room for it. Returns `None` if the
+    /// stream must be closed.
     async fn admit_append(
         &self,
         from: MemberId,
+        number: u64,
         frame: Bytes,
         stream: &FrameStream,
     ) -> Option<AppendEntriesRequest<TypeConfig<R>>> {
         let bytes = frame.len() as u64;
         let request = codec::decode_append::<R>(frame).map_err(io::Error::other);
-        match request.and_then(|request| expect_own(&request.vote, from).map(|()| request)) {
-            Ok(request) if !self.may_follow(request.vote, request.leader_commit, ids_of(&request)) => {
-                tracing::debug!("closing a replication stream: its leader has another history");
-            }
+        let request = request.and_then(|request| expect_own(&request.vote, from).map(|()| request));
+        let invalid =
+            |error: &_| tracing::warn!(%error, "closing a replication stream: a request is invalid");
+        let request = request.inspect_err(invalid).ok()?;
+        // This wait has no time limit, so it comes before the checks that depend on the vote.
+        self.wait_log_queue(number, &request.entries, bytes).await?;
+        if !self.may_follow(request.vote, request.leader_commit, ids_of(&request)) {
+            tracing::debug!("closing a replication stream: its leader has another history");
+        } else if !self.is_current(request.vote) {
             // Raft would refuse it too, but remember its commit.
-            Ok(request) if !self.is_current(request.vote) => {
-                let refusal = codec::encode_append_result::<R>(&Err(AppendError::HigherVote(self.vote())));
-                stream.outgoing.send(refusal).await.ok()?;
-            }
-            Ok(request) if self.wait_log_room(&request.entries, bytes).await => return Some(request),
-            Ok(_) => tracing::debug!("closing a replication stream: the log has no room for the entries"),
-            Err(error) => tracing::warn!(%error, "closing a replication stream: a request is invalid"),
+            let refusal = codec::encode_append_result::<R>(&Err(AppendError::HigherVote(self.vote())));
+            stream.outgoing.send(refusal).await.ok()?;
+        } else if self.wait_log_room(&request.entries, bytes).await {
+            return Some(request);
+        } else {
+            tracing::debug!("closing a replication stream: the log has no room for the entries");
         }
         None
+    }
+
+    /// Waits until the queue of the log takes `entries`, which have `bytes`. Returns `None` if a later stream waits too: the
+    /// leader has then abandoned this one, whose frames must not stay in memory.
+    async fn wait_log_queue(&self, stream_number: u64, entries: &[RaftEntry], bytes: u64) -> Option<()> {
+        if entries.is_empty() {
+            return Some(());
+        }
+        let applied_index = self.core.replica.applied_index();
+        let adds_proposal = |entry: &RaftEntry| {
+            matches!(entry.payload, EntryPayload::Normal(_)) && !self.log_room.is_stored(entry, applied_index)
+        };
+        let need = if entries.iter().any(adds_proposal) { Need::Room } else { Need::NoRoom };
+        let replaced = async {
+            self.waiting_stream.set(stream_number.max(self.waiting_stream.get()));
+            self.waiting_stream.until(|waiting| (waiting > stream_number).then_some(())).await;
+        };
+        tokio::select! {
+            biased;
+            admitted = self.log_queue.admit(bytes, need) => admitted,
+            () = replaced => None,
+        }
     }
 
     /// Waits for room in the log for `entries`, which have `bytes`. Returns `false` if there is none in time.
@@ -258,8 +298,10 @@ impl<R: AsyncRuntime> Acceptor<R> {
             return Ok(());
         }
         // Its position alone does not show which entries a snapshot covers.
-        let Outline { committed, commands, .. } = self.history.outline();
-        let commands = if last.map(|last| last.index) >= committed { commands } else { Vec::new() };
+        let (mut commands, committed) = self.history.commands();
+        if last.map(|last| last.index) < committed.map(|committed| committed.index) {
+            commands.clear();
+        }
         let received = transfer::receive::<R>(&self.snapshots, &mut stream, &header, commands).await;
         if received.as_ref().is_err_and(LacksCommands::caused) {
             self.on_contradiction(header.vote);
@@ -280,7 +322,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         #[cfg(feature = "fault")]
         let last = last.filter(|_| !is_on("later-term-kept"));
         let Some(LogId { term, index }) = last.map(from_raft) else { return Ok(()) };
-        let Some(first) = self.history.first_after_term(term).filter(|first| *first <= index) else {
+        let Some(first) = self.history.first_after_term(term).await?.filter(|first| *first <= index) else {
             return Ok(());
         };
         // Raft truncates its log at a previous entry that does not match.
@@ -294,7 +336,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
             let request = R::timeout(END_DEADLINE, stream.incoming.recv()).await.ok().flatten();
             if let Some(request) = request.filter(|request| !request.is_empty()) {
                 self.leadership.report_namesake(hello);
-                let mut answer = self.promises.answer_question(&self.core, request, hello)?;
+                let answer = self.promises.answer_question(&self.core, request, hello);
+                let mut answer = after_disk::<R, _>(answer).await?;
                 if let Some(swap) = &mut answer.swap {
                     swap.sockets = self.addresses.sockets();
                 }
@@ -308,11 +351,18 @@ impl<R: AsyncRuntime> Acceptor<R> {
             tracing::warn!(
                 "this server was removed and added again: restarting empty; the old data is kept in set-aside-*"
             );
-            self.core.member.renew().map_err(io::Error::other)?;
+            self.core.member.renew().await.map_err(io::Error::other)?;
             self.core.restart.notify_one();
         }
         Ok(())
     }
+}
+
+/// Waits for an answer that may need the disk, for a limited time.
+pub(super) async fn after_disk<R: AsyncRuntime, T>(
+    answer: impl Future<Output = io::Result<T>> + Send,
+) -> io::Result<T> {
+    R::timeout(DISK_DEADLINE, answer).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 fn ids_of<R: AsyncRuntime>(request: &AppendEntriesRequest<TypeConfig<R>>) -> impl Iterator<Item = RaftLogId> {

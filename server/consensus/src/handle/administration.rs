@@ -55,7 +55,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     ) -> Result<(), AdminError> {
         let parts = &self.parts;
         parts.core.expect_member(expect)?;
-        parts.core.member.adopt(ensemble, DiskState::Member)?;
+        parts.core.member.adopt(ensemble, DiskState::Member).await?;
         if parts.core.member.identity().state != DiskState::Member {
             return Err(precondition("this disk is already joining an existing ensemble"));
         }
@@ -69,17 +69,17 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Allows the leader of `ensemble` to add this blank disk. If the disk is retired, the process restarts
     /// with a blank disk under another id first.
-    pub fn join(&self, ensemble: EnsembleId, expect: MemberId) -> Result<(), AdminError> {
+    pub async fn join(&self, ensemble: EnsembleId, expect: MemberId) -> Result<(), AdminError> {
         self.parts.core.expect_member(expect)?;
         if self.parts.core.member.is_retired() {
             if let Some(own) = self.parts.core.member.identity().ensemble.filter(|own| *own != ensemble) {
                 return Err(AdoptError::OtherEnsemble { own, asked: ensemble }.into());
             }
-            self.parts.core.member.renew().map_err(AdoptError::Storage)?;
+            self.parts.core.member.renew().await.map_err(AdoptError::Storage)?;
             self.parts.core.restart.notify_one();
             return Ok(());
         }
-        self.parts.core.member.adopt(ensemble, DiskState::Joining)?;
+        self.parts.core.member.adopt(ensemble, DiskState::Joining).await?;
         Ok(())
     }
 

@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             && let Ok(hello) = core.member.hello(StreamKind::PreVote, id)
             && let Ok(Err(error)) = R::timeout(ANNOUNCE_INTERVAL, addresses.open(node, hello)).await
         {
-            core.member.on_refusal(&error);
+            core.member.on_refusal(&error).await;
         }
     }
 

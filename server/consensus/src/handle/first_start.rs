@@ -129,7 +129,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     continue;
                 }
                 Decision::Outside { ensemble, why } => {
-                    parts.promises.meet(ensemble).map_err(failed)?;
+                    parts.promises.meet(ensemble).await.map_err(failed)?;
                     if why == told {
                         R::sleep(CHECK_INTERVAL * CHECKS_PER_QUESTION).await;
                     }
@@ -254,11 +254,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             if server.votes || question.is_about_swap() { question.clone() } else { FoundingRequest::Status }
         };
         let me = core.member.name();
-        let own = listed
-            .iter()
-            .find(|server| server.node.name == me)
-            .map(|own| promises.answer(core, question(own), me));
-        let own = own.transpose().map_err(failed)?;
+        let own = match listed.iter().find(|server| server.node.name == me) {
+            Some(own) => Some(promises.answer(core, question(own), me).await.map_err(failed)?),
+            None => None,
+        };
         let ask = |server: &InitialServer| {
             let (node, question) = (server.node.clone(), question(server));
             let own = own.clone().filter(|_| node.name == me);

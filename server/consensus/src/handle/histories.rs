@@ -7,8 +7,9 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use zke_net::causes::chain;
 
-use super::acceptor::Acceptor;
+use super::acceptor::{Acceptor, after_disk};
 use crate::history::frames::{Answer, Verdict};
+use crate::runtime::detach;
 use crate::transport::peer::{self, FrameStream};
 use crate::types::stored::from_raft;
 use crate::types::{RaftLogId, RaftVote};
@@ -34,7 +35,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     /// Shows this member's history to a leader, and follows its verdict. Raft takes no part.
     pub(super) async fn serve_comparison(&self, mut stream: FrameStream) -> io::Result<()> {
-        let outline = Some(self.history.outline());
+        let outline = Some(after_disk::<R, _>(self.history.outline()).await?);
         let answer = Answer { vote: self.vote(), outline, reports_disk: true }.encode::<R>();
         stream.outgoing.send(answer).await.map_err(|_| peer::closed())?;
         let Ok(Some(verdict)) = R::timeout(VERDICT_DEADLINE, stream.incoming.recv()).await else {
@@ -89,12 +90,15 @@ impl<R: AsyncRuntime> Acceptor<R> {
         );
         self.core.member.isolate();
         self.serving.review();
-        match self.history.record() {
-            Ok(()) => self.core.restart.notify_one(),
-            Err(error) => tracing::error!(
-                error = chain(&error),
-                "cannot record the conflict, so a backup is not possible: copy the data directory"
-            ),
-        }
+        let (history, core) = (self.history.clone(), self.core.clone());
+        detach::<R>(async move {
+            match history.record_on_worker().await {
+                Ok(()) => core.restart.notify_one(),
+                Err(error) => tracing::error!(
+                    error = chain(&error),
+                    "cannot record the conflict, so a backup is not possible: copy the data directory"
+                ),
+            }
+        });
     }
 }

@@ -81,7 +81,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         };
         let ((), turn) = parts.archives.run(turn, stage).await?;
         drop(turn);
-        parts.core.member.adopt(ensemble, DiskState::Restoring)?;
+        parts.core.member.adopt(ensemble, DiskState::Restoring).await?;
         if parts.core.member.identity().state != DiskState::Restoring {
             return Err(precondition("this disk has meanwhile joined that ensemble in another way"));
         }

@@ -154,7 +154,7 @@ impl Service {
 
     /// Checks a stream that another member opens. Returns the network side of its frame queues, and the task that
     /// serves it.
-    fn accept(
+    async fn accept(
         &self,
         hello: Result<Bytes, Status>,
         caller: &PeerInfo,
@@ -166,6 +166,7 @@ impl Service {
         let serving = self
             .member
             .accept(hello.clone(), name.as_deref(), near)
+            .await
             .map_err(|refusal| to_status(&refusal))?;
         // A probe is accepted from every server, also of another ensemble, so it cannot move a member.
         let is_member =
@@ -221,7 +222,7 @@ impl Service {
     {
         let caller = connection.connect_info();
         let (mut direct, hello) = Direct::accept(connection).await?;
-        let (far, serving) = match self.accept(Ok(hello), &caller, &MetadataMap::new()) {
+        let (far, serving) = match self.accept(Ok(hello), &caller, &MetadataMap::new()).await {
             Ok(accepted) => accepted,
             Err(refusal) => return direct.answer(Some(&refusal)).await,
         };
@@ -251,7 +252,7 @@ impl Peer for Service {
         let caller = request.extensions().get::<PeerInfo>().cloned().unwrap_or_default();
         let hello = request.metadata().get_bin(HELLO).and_then(|value| value.to_bytes().ok());
         let hello = hello.ok_or_else(|| Status::invalid_argument("the stream has no hello"));
-        let (far, serving) = self.accept(hello, &caller, request.metadata())?;
+        let (far, serving) = self.accept(hello, &caller, request.metadata()).await?;
         let FrameStream { outgoing: received, incoming: sending } = far;
         let refused = self.clone().refused(caller);
         tokio::spawn(async move {

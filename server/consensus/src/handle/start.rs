@@ -30,6 +30,7 @@ use crate::raft::state_machine::StateMachine;
 use crate::replica::age_clock::AgeClock;
 use crate::replica::{Observer, Replica};
 use crate::runtime::clock::Clock;
+use crate::runtime::durable::Durable;
 use crate::runtime::flushes::Flushes;
 use crate::runtime::worker::Worker;
 use crate::snapshots::pace::SnapshotPace;
@@ -45,7 +46,7 @@ use crate::types::{RaftLogId, codec, log_id};
 
 /// The threads that do blocking work.
 pub enum Drivers {
-    /// One thread each for the log, apply and snapshots. Used in production.
+    /// One thread each for the log, apply and snapshots, and a pool for rare calls. Used in production.
     Threads,
     /// Everything runs in the thread of the caller, and log flushes take the time of the simulated disk. Used
     /// in simulation.
@@ -112,11 +113,12 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let must_exist = identity.has_log();
     let rejoins = identity.state == DiskState::Blank && identity.ensemble.is_some();
     let origin = Origin { member: identity.member, incarnation: identity.incarnation };
-    let promises = Promises::open(&disk, &identity, setup.swap)?;
+    let rare_calls = if matches!(drivers, Drivers::Threads) { Worker::pool() } else { Worker::Inline };
+    let promises = Promises::open(&disk, &identity, setup.swap, rare_calls.clone())?;
     let identity_disk = disk.clone();
-    let keep = Box::new(move |identity: &Identity| identity.save(&identity_disk));
+    let identity = Durable::new(identity, rare_calls.clone(), move |identity| identity.save(&identity_disk));
     let newest_apply_level = options.newest_apply_level;
-    let member = Member::new(setup.name, setup.joins_by_itself, newest_apply_level, identity, keep);
+    let member = Member::new(setup.name, setup.joins_by_itself, newest_apply_level, identity);
     let member = Arc::new(member);
     if promises.swap.as_ref().is_some_and(|swap| swap.standing().phase.is_handing_back()) {
         member.hand_back();
@@ -158,7 +160,7 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     tracing::info!(member = %origin.member, incarnation = origin.incarnation, ?recovered, "opened the log");
     // This cannot be part of the renewal, because a joining disk must have a log.
     if rejoins {
-        member.rejoin()?;
+        member.rejoin().await?;
     }
     expect_snapshot(recovered.purged, replica.applied().0)?;
     let mut log = without_conflict(log, replica.applied().0)?;
@@ -177,8 +179,9 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
         flushes: flushes.clone(),
     };
     let log_room = volume_watch.log_room.clone();
+    let clock = setup.clock.clone();
     let history =
-        History::open(history_disk, log_room.clone(), member.clone(), replica.clone(), setup.clock.clone());
+        History::open(history_disk, log_room.clone(), member.clone(), replica.clone(), clock, rare_calls);
     let history = Arc::new(history.map_err(unreadable)?);
     if options.replays_at_start {
         history.replay().map_err(unreadable)?;

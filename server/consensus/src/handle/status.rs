@@ -46,6 +46,8 @@ pub struct MemberStatus {
     pub control_epoch: u64,
     /// Writes of this process that are not applied yet.
     pub outstanding_proposals: u64,
+    /// The size of the entries that wait for the next flush of the log.
+    pub log_queue_bytes: u64,
     /// The apply level of the replicated state, and the newest one that this member supports.
     pub apply_level: u32,
     pub newest_apply_level: u32,
@@ -87,10 +89,12 @@ impl MemberStatus {
 
 impl<R: AsyncRuntime> MemberHandle<R> {
     pub fn status(&self) -> MemberStatus {
-        let Parts { core, leadership, serving, space, stalls, .. } = &*self.parts;
+        let Parts { core, leadership, serving, space, stalls, acceptor, .. } = &*self.parts;
         let metrics = core.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
+        let is_stale = acceptor.raft_thread.has_stale_role();
         let role = match metrics.state {
+            ServerState::Leader if is_stale => Role::Follower,
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
             ServerState::Follower => Role::Follower,
@@ -110,7 +114,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             name: core.member.name().to_owned(),
             role,
             term: Term(metrics.current_term),
-            leader: metrics.current_leader.map(MemberId),
+            leader: metrics.current_leader.filter(|_| !is_stale).map(MemberId),
             last_log_index: index(metrics.last_log_index),
             last_log_term: Term(
                 core.raft.data_metrics().borrow_watched().last_log.as_ref().map_or(0, term_of),
@@ -129,6 +133,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             last_zxid,
             control_epoch,
             outstanding_proposals: core.proposals.outstanding().count() as u64,
+            log_queue_bytes: acceptor.log_queue.bytes(),
             apply_level,
             newest_apply_level: core.options.newest_apply_level,
             stalled: stalls.stalled(),

@@ -91,7 +91,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let committed = metrics.local_committed.map_or(0, |log_id| log_id.index);
         let heard = self.core.heard_within(HEARD_WITHIN);
         let sync = self.leadership.sync().unwrap_or_default();
-        let replication = self.core.matched().into_iter().map(|(id, matched)| {
+        let matched = if self.raft_thread.has_stale_role() { BTreeMap::new() } else { self.core.matched() };
+        let replication = matched.into_iter().map(|(id, matched)| {
             let lag_entries = if sync.keeps_up(id) { 0 } else { committed.saturating_sub(matched) };
             (MemberId(id), Replication { lag_entries, is_heard: heard.contains(&id) })
         });

@@ -7,7 +7,7 @@ use openraft::AsyncRuntime;
 use zke_net::causes::chain;
 use zke_tree::EnsembleId;
 
-use crate::admin_error::AdminError;
+use crate::admin_error::{AdminError, failed};
 use crate::handle::restoration::{OldSessions, Restoration};
 use crate::handle::status::Role;
 use crate::handle::{MemberHandle, Parts};
@@ -57,7 +57,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             let own = (core.member.name(), swap.standing());
             let why = match way_in::next(listed, own, &answers, core.options.is_in_chart) {
                 way_in::Step::Advance(next) => {
-                    self.advance(swap, next)?;
+                    self.advance(swap, next).await?;
                     continue;
                 }
                 way_in::Step::Import { epoch_above } => {
@@ -82,7 +82,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         swap.problem.lock().take();
         // This disk has created an empty ensemble.
         if swap.is_undecided() {
-            self.advance(swap, Standing::joined(swap.standing().files.position))?;
+            self.advance(swap, Standing::joined(swap.standing().files.position)).await?;
         }
         Ok(())
     }
@@ -115,18 +115,32 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
     }
 
-    fn advance(&self, swap: &Swap, next: Standing) -> Result<(), AdminError> {
+    async fn advance(&self, swap: &Arc<Swap>, next: Standing) -> Result<(), AdminError> {
         let was_unfenced = swap.standing().phase == Phase::Unfenced;
-        swap.advance(next)?;
+        self.take_step(swap, move |swap| swap.advance(next)).await?;
         if was_unfenced {
             tracing::info!("added the fence: ZooKeeper starts on this volume only after a hand-back");
         }
-        if next.phase.is_handing_back() {
-            self.parts.core.member.hand_back();
-            self.parts.serving.review();
-            swap.woken.notify_one();
-        }
         Ok(())
+    }
+
+    /// Runs a short step on a thread that may wait for the disk. It is completed also if the caller stops waiting.
+    async fn take_step(
+        &self,
+        swap: &Arc<Swap>,
+        step: impl FnOnce(&Swap) -> Result<(), SwapError> + Send + 'static,
+    ) -> Result<(), AdminError> {
+        let (swap, parts) = (swap.clone(), self.parts.clone());
+        let job = move || {
+            step(&swap)?;
+            if swap.standing().phase.is_handing_back() {
+                parts.core.member.hand_back();
+                parts.serving.review();
+                swap.woken.notify_one();
+            }
+            Ok(())
+        };
+        self.parts.promises.worker.run(job).await.map_err(failed)?
     }
 
     /// Asks all servers about a hand-back, and changes nothing. Fails if it has not begun, and would not succeed.
@@ -146,13 +160,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         obstacle.map_or(Ok(HandBack::Possible), |why| Err(AdminError::Refused(why)))
     }
 
-    /// Makes this member stop serving permanently. The others follow, and the rest needs no caller. Call this on the
-    /// thread of [`MemberHandle::run_hand_back`].
-    pub fn begin_hand_back(&self) -> Result<(), AdminError> {
-        let Some(swap) = self.swap().filter(|swap| swap.standing().phase == Phase::Joined) else {
-            return Ok(());
-        };
-        self.advance(swap, Standing { phase: Phase::Stopped, ..swap.standing() })
+    /// Makes this member stop serving permanently. The others follow, and the rest needs no caller.
+    pub async fn begin_hand_back(&self) -> Result<(), AdminError> {
+        let Some(swap) = self.swap() else { return Ok(()) };
+        self.take_step(swap, Swap::stop).await
     }
 
     /// Takes this member's steps of a hand-back, for as long as it is polled. Returns at once without the setting.
@@ -188,7 +199,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let answers = self.ask_all(&self.all_servers(listed), &question).await?;
         let (own, owned) = (swap.standing(), swap.clone());
         match way_back::next(own, core.member.identity().ensemble, &answers) {
-            way_back::Step::Stop => self.begin_hand_back()?,
+            way_back::Step::Stop => self.begin_hand_back().await?,
             way_back::Step::Stage => return self.stage(owned).await,
             way_back::Step::Install => {
                 drop(archives.run(archives.turn()?, move |_| Ok(owned.install()?)).await?);
@@ -196,7 +207,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 tracing::warn!(zxid = %own.export, "handed the data back: ZooKeeper can start on this volume");
             }
             way_back::Step::BeginAgain => {
-                swap.begin_again()?;
+                self.take_step(swap, Swap::begin_again).await?;
                 core.restart.notify_one();
                 return std::future::pending().await;
             }
@@ -211,7 +222,9 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let Parts { core, archives, .. } = &*self.parts;
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("export-while-serving") {
-            return Ok(swap.stage(&core.replica.state().read()).map(|()| IDLE_INTERVAL)?);
+            let replica = core.replica.clone();
+            self.take_step(&swap, move |swap| swap.stage(&replica.state().read())).await?;
+            return Ok(IDLE_INTERVAL);
         }
         let caught_up = async {
             self.wait_applied(self.next_barrier().await?).await;

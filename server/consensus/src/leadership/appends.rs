@@ -14,6 +14,7 @@ use zke_tree::{Origin, Proposal};
 use super::growth::Measured;
 use super::{Leadership, TermState};
 use crate::leadership::sequencer::Verdict;
+use crate::log_queue::Need;
 use crate::options::LEADER_LEASE_MS;
 use crate::proposals::batch_check;
 use crate::runtime::detach;
@@ -51,6 +52,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         encoded: Bytes,
     ) -> io::Result<Option<u64>> {
         self.wait_for_near_quorum(term).await;
+        let Some(()) = self.log_queue.admit(encoded.len() as u64, Need::Room).await else { return Ok(None) };
         self.wait_for_lease(term).await;
         if !self.log_room.takes(encoded.len() as u64, self.space.shares()) {
             // Drop the batch. `resume_proposals` asks every origin to resend when the log has room again.

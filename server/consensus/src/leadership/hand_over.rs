@@ -116,6 +116,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             disk: core.flushes.health(),
             voter_sets: membership.get_joint_config().clone(),
             others: membership.voter_ids().filter(|id| *id != leader).map(voter).collect(),
+            is_replaced: core.is_leaving_term(),
             has_recent_quorum: core.has_recent_quorum(),
             has_uncommitted: core.has_uncommitted(),
             is_short_of_space: self.is_short_of_space(),
@@ -148,7 +149,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Marks the disk, so that its data is never served again, and hands over the leadership. The process
     /// must end after this.
     pub(crate) async fn leave_diverged(&self) {
-        if let Err(error) = self.core.member.diverge() {
+        if let Err(error) = self.core.member.diverge().await {
             tracing::error!(%error, "cannot record that the state of this disk is wrong");
         }
         if self.core.raft.is_leader() {

@@ -115,7 +115,9 @@ impl Monitors {
             flush_ms: if leads { flush_ms } else { 0 },
             flush_ms_max: timeouts.hang_ms(),
             log_is_full,
+            queue_is_full: leadership.log_queue.is_full(),
             has_healthier_quorum: view.is_some_and(View::has_healthier_quorum),
+            is_replaced: view.is_some_and(|view| view.is_replaced),
         };
         Report {
             hang: self.flushes.check(elapsed_ms, flush),

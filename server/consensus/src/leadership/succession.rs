@@ -34,12 +34,12 @@ pub(super) struct Report {
     pub(super) low_on_space: bool,
 }
 
-/// The news about a flush that has hung for too long, although another leader could work.
+/// The news about a flush that has hung for too long or has filled the queue of the log, although another leader could work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Hang {
     #[default]
     None,
-    /// Reported once for each hang.
+    /// Reported once for a full queue, and once for each hang.
     Begun,
     /// It has lasted longer than a hand-over takes.
     Lasting,
@@ -53,6 +53,8 @@ pub(super) struct View {
     /// Two sets during a change of the voters, and otherwise one.
     pub(super) voter_sets: Vec<BTreeSet<u64>>,
     pub(super) others: Vec<Voter>,
+    /// Whether the leader only waits for its disk to save the vote for another member.
+    pub(super) is_replaced: bool,
     pub(super) has_recent_quorum: bool,
     pub(super) has_uncommitted: bool,
     /// Whether the leader or a majority is short of space.
@@ -100,6 +102,9 @@ pub(super) enum Reason {
 pub(super) fn decide(report: Report, view: &View) -> Decision {
     if report.hang == Hang::Lasting {
         return Decision::Exit;
+    }
+    if view.is_replaced {
+        return Decision::Stay;
     }
     let hangs = report.hang == Hang::Begun;
     let reasons = [

@@ -64,7 +64,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         let open =
             async { self.addresses.open(node, self.core.member.hello(StreamKind::PreVote, voter)?).await };
         let Ok(Err(error)) = R::timeout(REFUSAL_DEADLINE, open).await else { return false };
-        self.core.member.on_refusal(&error);
+        self.core.member.on_refusal(&error).await;
         error.kind() == ErrorKind::ConnectionRefused
     }
 }

@@ -16,7 +16,7 @@ use crate::link::barriers::Barriers;
 use crate::membership::configuration::awaits_vote;
 use crate::membership::swap::Swap;
 use crate::replica::agreement::Divergence;
-use crate::runtime::checks::{CHECK_INTERVAL_MS, CHECK_INTERVAL_MS_MAX};
+use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::latest::Latest;
 
 /// The time between two checks of a member that waits to serve clients, in milliseconds.
@@ -299,8 +299,27 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
     }
 
-    /// Requests the first barrier after a start or an installed snapshot, and detects the end of leases and the
-    /// retirement of this member. Runs until the process ends.
+    /// Publishes the end of each lease, for as long as it is polled. It needs no other task, so it works while Raft's thread
+    /// is blocked.
+    pub(crate) async fn watch_lease(&self) {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("front-waits-for-raft") {
+            return std::future::pending().await;
+        }
+        loop {
+            self.serving.until(|serving| serving.is_ready().then_some(())).await;
+            let sleep_ms = match self.lease.left_ms(self.core.clock.boot_ms()) {
+                // A member that is its own quorum serves without a lease.
+                0 => WAITING_REVIEW_MS,
+                left_ms => left_ms,
+            };
+            R::sleep(Duration::from_millis(sleep_ms)).await;
+            self.review();
+        }
+    }
+
+    /// Requests the first barrier after a start or an installed snapshot, and detects the retirement of this member. Runs
+    /// until the process ends.
     pub(crate) async fn run(&self) {
         while !self.core.is_stopping() {
             if self.has_caught_up() {
@@ -312,28 +331,28 @@ impl<R: AsyncRuntime> ServingState<R> {
             } else {
                 self.catch_up().await;
             }
-            self.notice_retirement();
+            self.notice_retirement().await;
             self.review();
         }
     }
 
-    /// Waits for the end of the lease or for the next check. The check is needed because some reasons to stop serving,
-    /// such as the retirement of this member, cause no event.
+    /// Waits for the next check, which is needed because some reasons to stop serving, such as the retirement of this
+    /// member, cause no event.
     async fn next_review(&self) {
-        let serving = self.serving.get();
-        let sleep_ms = match (serving, self.lease.left_ms(self.core.clock.boot_ms())) {
+        let pause = Duration::from_millis(WAITING_REVIEW_MS);
+        match self.serving.get() {
             // A new single server admits clients with its next entry. A pause would be a large part of its start.
-            (Serving::No(NotServing::NotYet), _) if self.core.is_its_own_quorum() => {
+            Serving::No(NotServing::NotYet) if self.core.is_its_own_quorum() => {
                 let next = self.core.replica.wait_applied(self.core.replica.applied_index() + 1);
-                let _ = R::timeout(Duration::from_millis(WAITING_REVIEW_MS), next).await;
-                return;
+                let _ = R::timeout(pause, next).await;
             }
-            (Serving::No(_), _) => WAITING_REVIEW_MS,
-            (Serving::Yes, left_ms @ 1..=CHECK_INTERVAL_MS_MAX) => left_ms,
-            // A member that is its own quorum serves without a lease.
-            (Serving::Yes, _) => return self.core.checks.next(CHECK_INTERVAL_MS).await,
-        };
-        R::sleep(Duration::from_millis(sleep_ms)).await;
+            Serving::No(_) => R::sleep(pause).await,
+            Serving::Yes => tokio::select! {
+                biased;
+                () = self.core.checks.next(CHECK_INTERVAL_MS) => {}
+                () = self.serving.until(|serving| (serving != Serving::Yes).then_some(())) => {}
+            },
+        }
     }
 
     async fn catch_up(&self) {
@@ -344,7 +363,7 @@ impl<R: AsyncRuntime> ServingState<R> {
             match R::timeout(CATCH_UP_RETRY, &mut barrier).await {
                 Ok(Ok(index)) => break index,
                 Err(_) if !self.core.is_stopping() => {
-                    self.notice_retirement();
+                    self.notice_retirement().await;
                     self.review();
                 }
                 _ => return,
@@ -355,7 +374,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         }
     }
 
-    fn notice_retirement(&self) {
+    async fn notice_retirement(&self) {
         if !self.core.member.takes_part() {
             return;
         }
@@ -363,7 +382,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         if !self.core.replica.summary().is_retired(member) {
             return;
         }
-        match self.core.member.retire() {
+        match self.core.member.retire().await {
             Ok(()) => tracing::warn!(%member, "this disk was retired from its ensemble"),
             Err(error) => tracing::error!(%error, "cannot record that this disk was retired"),
         }

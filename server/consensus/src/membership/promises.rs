@@ -19,16 +19,16 @@ use crate::membership::probe::ProbeAnswer;
 use crate::membership::swap::Swap;
 use crate::membership::swap::standing::{Phase, SwapAnswer};
 use crate::options::{Configured, Options};
+use crate::runtime::durable::Durable;
+use crate::runtime::worker::Worker;
 use crate::transport::peer::Hello;
 use crate::types::PeerNode;
 
-/// Writes a record, and returns after it is durable.
-type Persist = Box<dyn Fn(&[u8]) -> Result<(), StorageError> + Send + Sync>;
-
 /// The record of what this disk has promised and agreed to.
 pub(crate) struct Promises {
-    record: Mutex<Record>,
-    keep: Persist,
+    record: Durable<Record>,
+    /// Runs the calls of `swap` that use a disk.
+    pub(crate) worker: Worker,
     /// What the servers have announced with their questions. It is not stored.
     pub(crate) chart_lists: Mutex<Lists>,
     pub(crate) swap: Option<Arc<Swap>>,
@@ -40,6 +40,7 @@ impl Promises {
         disk: &D,
         identity: &Identity,
         swap: Option<Arc<Swap>>,
+        worker: Worker,
     ) -> Result<Promises, StorageError> {
         let found = match file::PROMISES.load(disk) {
             // The record is not needed after the disk has joined an ensemble.
@@ -56,37 +57,22 @@ impl Promises {
         });
         let record = record.map_or_else(|| Record::new(identity.member), |record| record.of(identity.member));
         let disk = disk.clone();
-        Ok(Promises {
-            swap,
-            chart_lists: Mutex::default(),
-            record: Mutex::new(record),
-            keep: Box::new(move |content| file::PROMISES.save(&disk, content)),
-        })
+        let save = move |record: &Record| file::PROMISES.save(&disk, &record.encode());
+        let record = Durable::new(record, worker.clone(), save);
+        Ok(Promises { swap, chart_lists: Mutex::default(), record, worker })
     }
 
     pub(crate) fn record(&self) -> Record {
-        self.record.lock().clone()
-    }
-
-    /// Changes the record. Returns the new one after it is durable.
-    fn change(&self, change: impl FnOnce(&mut Record)) -> Result<Record, StorageError> {
-        let mut record = self.record.lock();
-        let mut changed = record.clone();
-        change(&mut changed);
-        if changed != *record {
-            (self.keep)(&changed.encode())?;
-            *record = changed.clone();
-        }
-        Ok(changed)
+        self.record.read().clone()
     }
 
     /// Records that an ensemble exists, so that this disk creates no other one while servers are missing.
-    pub(crate) fn meet(&self, ensemble: EnsembleId) -> Result<(), StorageError> {
-        self.change(|record| record.met = Some(ensemble)).map(|_| ())
+    pub(crate) async fn meet(&self, ensemble: EnsembleId) -> Result<(), StorageError> {
+        self.record.change(move |record| record.met = Some(ensemble)).await.map(drop)
     }
 
     /// Applies the request of another server, and returns this server's answer.
-    pub(crate) fn answer<R: AsyncRuntime>(
+    pub(crate) async fn answer<R: AsyncRuntime>(
         &self,
         core: &Core<R>,
         question: FoundingRequest,
@@ -95,19 +81,23 @@ impl Promises {
         if let FoundingRequest::Announce(lines) = &question {
             self.chart_lists.lock().record(from, lines, core.clock.boot_ms());
         }
-        let identity = core.member.identity();
-        let record = match identity.ensemble {
-            None => self.change(|record| record.apply(&question))?,
+        let asked = question.clone();
+        let record = match core.member.identity().ensemble {
+            None => self.record.change(move |record| record.apply(&asked)).await?,
             Some(_) => self.record(),
         };
+        let swap = match self.swap.as_ref().filter(|_| question.is_about_swap()) {
+            Some(swap) => Some(self.about(swap, core, &question).await),
+            None => None,
+        };
+        // The disk may have joined an ensemble during these waits.
+        let identity = core.member.identity();
         let in_your_place = {
             let membership = core.membership();
             let known = membership.nodes().find(|(_, node)| node.name == from).map(|(id, _)| MemberId(*id));
             known.filter(|_| identity.ensemble.is_some())
         };
         let mut disk = ProbeAnswer::of(&identity, core.member.name());
-        let swap =
-            self.swap.as_ref().filter(|_| question.is_about_swap()).map(|swap| about(swap, core, &question));
         // To the usual first start, old files count as an ensemble, so that no empty one is created beside them.
         if let Some(own) = self.swap.as_ref().filter(|_| swap.is_none()).map(|swap| swap.standing())
             && (own.phase == Phase::Unfenced || !own.is_untouched())
@@ -118,36 +108,38 @@ impl Promises {
     }
 
     /// Answers a question from another server. Its hello was accepted before.
-    pub(crate) fn answer_question<R: AsyncRuntime>(
+    pub(crate) async fn answer_question<R: AsyncRuntime>(
         &self,
         core: &Core<R>,
         request: Bytes,
         hello: &Hello,
     ) -> io::Result<Answer> {
         let question = FoundingRequest::decode(request).map_err(io::Error::other)?;
-        self.answer(core, question, &hello.from_name).map_err(io::Error::other)
+        self.answer(core, question, &hello.from_name).await.map_err(io::Error::other)
     }
-}
 
-fn about<R: AsyncRuntime>(swap: &Swap, core: &Core<R>, question: &FoundingRequest) -> SwapAnswer {
-    let standing = swap.standing();
-    let obstacle = match (question, standing.phase) {
-        (FoundingRequest::HandBack, Phase::Joined) => {
-            swap.woken.notify_one();
-            let size = core.replica.summary().size();
-            match core.member.takes_part() {
-                true => swap
-                    .files
-                    .expect_room(size.snapshot_bytes, size.memory_bytes)
-                    .err()
-                    .map(|it| it.to_string()),
-                false => Some("this server does not follow the leader: read its log".to_owned()),
+    async fn about<R: AsyncRuntime>(
+        &self,
+        swap: &Swap,
+        core: &Core<R>,
+        question: &FoundingRequest,
+    ) -> SwapAnswer {
+        let standing = swap.standing();
+        let obstacle = match (question, standing.phase) {
+            (FoundingRequest::HandBack, Phase::Joined) => {
+                swap.woken.notify_one();
+                let (size, files) = (core.replica.summary().size(), swap.files.clone());
+                let check = move || files.expect_room(size.snapshot_bytes, size.memory_bytes);
+                match core.member.takes_part() {
+                    true => self.worker.run(check).await.flatten().err().map(|it| it.to_string()),
+                    false => Some("this server does not follow the leader: read its log".to_owned()),
+                }
             }
-        }
-        (FoundingRequest::HandBack, _) => swap.problem(),
-        _ => None,
-    };
-    SwapAnswer { standing, obstacle: obstacle.unwrap_or_default(), sockets: Vec::new() }
+            (FoundingRequest::HandBack, _) => swap.problem(),
+            _ => None,
+        };
+        SwapAnswer { standing, obstacle: obstacle.unwrap_or_default(), sockets: Vec::new() }
+    }
 }
 
 /// The names of the participants in this server's file.

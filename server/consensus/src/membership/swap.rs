@@ -92,6 +92,8 @@ pub struct Swap {
     /// What the other servers are told. It changes only after the step is durable.
     standing: Mutex<Standing>,
     keep: Persist,
+    /// Held during [`Swap::stop`], the only step that has several callers.
+    stopping: Mutex<()>,
     has_offered_files: AtomicBool,
     /// The tree of the examined files, until the newest copy is chosen.
     pub(crate) tree: Mutex<Option<State>>,
@@ -121,6 +123,7 @@ impl Swap {
             files,
             standing: Mutex::new(standing),
             keep: Box::new(move |standing| save(&disk, standing)),
+            stopping: Mutex::default(),
             has_offered_files: AtomicBool::new(false),
             tree: Mutex::default(),
             problem: Mutex::default(),
@@ -215,6 +218,16 @@ impl Swap {
             self.problem.lock().take();
         }
         Ok(())
+    }
+
+    /// Records that a hand-back has begun. Changes nothing in any phase but [`Phase::Joined`].
+    pub(crate) fn stop(&self) -> Result<(), SwapError> {
+        let _turn = self.stopping.lock();
+        let standing = self.standing();
+        if standing.phase != Phase::Joined {
+            return Ok(());
+        }
+        self.advance(Standing { phase: Phase::Stopped, ..standing })
     }
 
     pub(crate) fn stage(&self, state: &State) -> Result<(), SwapError> {

@@ -3,6 +3,9 @@
 //! An append returns when the log has accepted it, and reports when it is on disk. A vote is on disk before
 //! `save_vote` returns, except for the later note that its candidate has won. Both use the same queue, so they never
 //! overtake each other. Every error is fatal for Raft.
+//!
+//! No call blocks the thread, except for the small appends of a [sole member](crate::raft::sole_member). The queue is
+//! limited before Raft gets the entries: see [`crate::log_queue`].
 
 use std::fmt::Debug;
 use std::io;
@@ -14,6 +17,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{AsyncRuntime, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 use zke_net::causes::chain;
+use zke_storage::disk::waits;
 use zke_storage::{Done, Entry, LogDriver, LogReader, StorageError, Vote};
 
 use crate::raft::placeholders::Placeholders;
@@ -101,6 +105,7 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
         }
         let leader = vote.leader_id;
         let vote = Vote { term: leader.term, member: Some(leader.voted_for), committed: vote.committed };
+        self.flushes.begin_vote(vote.term);
         // Raft sends and answers no heartbeat while it waits here. The vote for this candidate is already durable, and the
         // result of the election is durable before any entry of the term.
         if vote.committed && self.durable_vote == Some(Vote { committed: false, ..vote }) {
@@ -128,7 +133,7 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
         });
         let small = sole_member::are_small(entries.iter().map(|entry| entry.payload.bytes().len()));
         if small && self.sole_member.is_alone() {
-            self.driver.append_here(entries, done);
+            waits::allow(|| self.driver.append_here(entries, done));
         } else {
             self.driver.append(entries, done);
         }
@@ -155,22 +160,32 @@ pub struct LogView<L: LogDriver> {
     placeholders: Arc<Placeholders>,
 }
 
+impl<L: LogDriver> LogView<L> {
+    /// Reads entries, on another thread if they are not in memory.
+    async fn read<R: AsyncRuntime>(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<RaftEntry>> {
+        let entries = match self.reader.cached_entries(range.clone(), bytes_max) {
+            Some(entries) => entries,
+            None => {
+                let reader = self.reader.clone();
+                let read = move || reader.entries(range, bytes_max).map_err(io::Error::other);
+                if L::IS_INLINE { read()? } else { R::spawn_blocking(read).await?? }
+            }
+        };
+        entries.into_iter().map(to_raft_entry).collect()
+    }
+}
+
 impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
     ) -> io::Result<Vec<RaftEntry>> {
-        read(&self.reader, indexes(range), usize::MAX)
+        self.read::<R>(indexes(range), usize::MAX).await
     }
 
     /// Reads as many entries from `start` on as fit into a replication request.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
-        if L::IS_INLINE || self.reader.is_in_memory(start) {
-            return read(&self.reader, start..end, REPLICATION_BYTES_MAX);
-        }
-        // Heartbeats must not wait for the disk.
-        let reader = self.reader.clone();
-        R::spawn_blocking(move || read(&reader, start..end, REPLICATION_BYTES_MAX)).await?
+        self.read::<R>(start..end, REPLICATION_BYTES_MAX).await
     }
 
     /// Returns [`Placeholders`] for the entries to apply.
@@ -203,15 +218,6 @@ fn indexes(range: impl RangeBounds<u64>) -> Range<u64> {
         Bound::Unbounded => u64::MAX,
     };
     start..end
-}
-
-fn read<D: zke_storage::Disk>(
-    reader: &LogReader<D>,
-    range: Range<u64>,
-    bytes_max: usize,
-) -> io::Result<Vec<RaftEntry>> {
-    let entries = reader.entries(range, bytes_max).map_err(io::Error::other)?;
-    entries.into_iter().map(to_raft_entry).collect()
 }
 
 #[cfg(test)]

@@ -167,7 +167,10 @@ impl<R: AsyncRuntime> PeerClient<R> {
         if matches!(opened.as_ref().err().and_then(Refusal::of), Some(Refusal::HistoryConflict)) {
             self.history.on_dispute();
         }
-        opened.inspect_err(|error| self.member.on_refusal(error))
+        if let Err(error) = &opened {
+            self.member.on_refusal(error).await;
+        }
+        opened
     }
 
     /// Sends one request and returns its answer.

@@ -64,16 +64,25 @@ impl StateMachine {
         while next() <= last {
             let (start, log) = (next(), self.log_room.clone());
             let end = (last + 1).min(start + APPLY_ENTRIES_MAX as u64);
-            // Heartbeats must not wait for the disk.
-            let worker = if log.is_in_memory(start) { &Worker::Inline } else { &self.apply };
-            let read = worker.run(move || log.entries(start..end, READ_BYTES_MAX)).await?;
-            let entries = read.map_err(io::Error::other)?;
+            let entries = match log.cached_entries(start..end, READ_BYTES_MAX) {
+                Some(entries) => entries,
+                None => {
+                    let read = move || log.entries(start..end, READ_BYTES_MAX);
+                    self.apply.run(read).await?.map_err(io::Error::other)?
+                }
+            };
             if entries.first().is_none_or(|first| first.id.index != start) {
                 return Err(io::Error::other(format!("the committed entry {start} is not in the log")));
             }
             self.apply_part(entries.into_iter().map(to_raft_entry).collect::<io::Result<_>>()?).await?;
         }
         Ok(())
+    }
+
+    /// Opens the newest snapshot on the apply thread, which is idle while Raft asks for one.
+    async fn current_snapshot(&self) -> io::Result<Option<RaftSnapshot>> {
+        let snapshots = self.snapshots.clone();
+        self.apply.run(move || snapshots.current()).await?
     }
 
     async fn apply_part(&self, entries: Vec<RaftEntry>) -> io::Result<()> {
@@ -144,7 +153,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         let purged = self.log_room.purged_index();
         let index = |snapshot: &RaftSnapshot| snapshot.meta.last_log_id.map(|log_id| log_id.index);
         // An error stops Raft. No entries are applied until the new snapshot is written.
-        match self.snapshots.current() {
+        match self.current_snapshot().await {
             Ok(current) if current.as_ref().and_then(index) >= purged => return Ok(current),
             Ok(_) => {
                 tracing::error!("the newest snapshot was deleted: writing a new one from memory");
@@ -152,7 +161,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             }
             Err(_) => self.snapshots.replace_damaged(self.replica.clone()).await,
         }
-        self.snapshots.current()
+        self.current_snapshot().await
     }
 }
 
@@ -238,12 +247,13 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
 async fn build_with_reserve(
     snapshots: &Snapshots,
     replica: &Arc<Replica>,
-    log_room: &LogRoom,
+    log_room: &Arc<LogRoom>,
 ) -> io::Result<RaftSnapshot> {
     loop {
         let built = snapshots.build(replica.clone()).await;
-        let bytes = replica.summary().snapshot_bytes;
-        if !built.as_ref().is_err_and(is_full) || !log_room.give_back(bytes).map_err(io::Error::other)? {
+        let (bytes, log_room) = (replica.summary().snapshot_bytes, log_room.clone());
+        let give_back = move || log_room.give_back(bytes).map_err(io::Error::other);
+        if !built.as_ref().is_err_and(is_full) || !snapshots.run(give_back).await?? {
             return built;
         }
     }

@@ -23,6 +23,8 @@ pub(crate) struct Flushes {
     /// The number of appends that the log has received, and the number of those that are durable.
     appends: AtomicU64,
     durable_appends: Latest<u64>,
+    /// The term of the last vote that the log has received.
+    vote_term: AtomicU64,
     /// The durations of the last flushes. Their median ignores a single stall.
     recent_ms: Mutex<[u64; 3]>,
     /// The last report of a leader, and its time.
@@ -39,6 +41,7 @@ impl Flushes {
             progress_ms: AtomicU64::new(0),
             appends: AtomicU64::new(0),
             durable_appends: Latest::new(0),
+            vote_term: AtomicU64::new(0),
             recent_ms: Mutex::default(),
             ensemble: Mutex::default(),
             timeouts,
@@ -88,6 +91,16 @@ impl Flushes {
     /// Returns the timeouts for the present speed of the disks.
     pub(crate) fn timeouts(&self) -> Timeouts {
         self.timeouts.with_flush_ms(self.health().flush_ms.max(self.ensemble().flush_ms))
+    }
+
+    /// Called before the log gets a vote.
+    pub(crate) fn begin_vote(&self, term: u64) {
+        self.vote_term.store(term, Ordering::Relaxed);
+    }
+
+    /// Whether the log has received a vote of a term after `term`, which may not be durable yet.
+    pub(crate) fn has_vote_after(&self, term: u64) -> bool {
+        self.vote_term.load(Ordering::Relaxed) > term
     }
 
     /// Counts an append, and returns its number.

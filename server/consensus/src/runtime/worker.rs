@@ -1,19 +1,22 @@
-//! Runs blocking work in order, on a thread of its own or directly in the caller.
+//! Runs blocking work on other threads, or directly in the caller.
 //!
 //! Running in the caller is for simulation, where everything has to happen in one thread. A separate thread keeps the
 //! apply of entries and the writing of snapshots away from the threads that answer heartbeats.
 
 use std::io;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 type Job = Box<dyn FnOnce() + Send>;
 
 /// The number of jobs that may wait for a worker thread. Callers wait for their job, and there are only a few callers.
 const JOBS_WAITING_MAX: usize = 16;
+
+/// Maximum number of threads of a [`Worker::Pool`]. More than a few are needed only while a disk hangs.
+const POOL_THREADS_MAX: usize = 16;
 
 /// A step of [`Worker::run_steps`] that takes longer is followed by a pause. A full batch of ordinary writes is faster.
 const LONG_STEP: Duration = Duration::from_millis(10);
@@ -23,7 +26,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub enum Worker {
     Inline,
+    /// Runs the jobs in order.
     Thread(mpsc::SyncSender<Job>),
+    /// Runs rare jobs in any order, and keeps no thread while it is idle. A job that has not begun ends with its caller.
+    Pool(Arc<Semaphore>),
 }
 
 impl Worker {
@@ -34,8 +40,12 @@ impl Worker {
         Ok(Worker::Thread(sender))
     }
 
-    /// Runs `job` after the ones before it. Fails if the thread has died, which only a panic in a job can cause, or if
-    /// too many jobs wait.
+    pub fn pool() -> Worker {
+        Worker::Pool(Arc::new(Semaphore::new(POOL_THREADS_MAX)))
+    }
+
+    /// Runs `job`. Fails if its thread has died, which only a panic in a job can cause, or if too many jobs wait for a
+    /// [`Worker::Thread`].
     pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         match self {
             Worker::Inline => Ok(job()),
@@ -50,6 +60,14 @@ impl Worker {
                     mpsc::TrySendError::Disconnected(_) => died(),
                 })?;
                 outcome.await.map_err(|_| died())
+            }
+            Worker::Pool(threads) => {
+                let thread = threads.clone().acquire_owned().await.map_err(|_| died())?;
+                let job = move || {
+                    let _thread = thread;
+                    job()
+                };
+                tokio::task::spawn_blocking(job).await.map_err(|_| died())
             }
         }
     }

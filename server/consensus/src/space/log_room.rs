@@ -27,8 +27,10 @@ trait Files: Send + Sync {
     fn filling(&self) -> FillLevel;
     /// See [`LogReader::entries`].
     fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError>;
-    /// See [`LogReader::is_in_memory`].
-    fn is_in_memory(&self, index: u64) -> bool;
+    /// See [`LogReader::cached_entries`].
+    fn cached_entries(&self, range: Range<u64>, max_bytes: usize) -> Option<Vec<Entry>>;
+    /// See [`LogReader::queued_bytes`].
+    fn queued_bytes(&self) -> u64;
     /// See [`LogReader::last`].
     fn last(&self) -> Option<LogId>;
     /// See [`LogReader::purged`].
@@ -58,8 +60,12 @@ impl<D: Disk> Files for DiskFiles<D> {
         self.log.entries(range, max_bytes)
     }
 
-    fn is_in_memory(&self, index: u64) -> bool {
-        self.log.is_in_memory(index)
+    fn cached_entries(&self, range: Range<u64>, max_bytes: usize) -> Option<Vec<Entry>> {
+        self.log.cached_entries(range, max_bytes)
+    }
+
+    fn queued_bytes(&self) -> u64 {
+        self.log.queued_bytes()
     }
 
     fn last(&self) -> Option<LogId> {
@@ -152,12 +158,14 @@ impl LogRoom {
     /// A new leader serves no reads until its blank entry is committed, and first sends entries that the follower
     /// already has. Neither may wait for room.
     pub(crate) fn is_needed(&self, entries: &[RaftEntry], applied_index: u64) -> bool {
-        entries.iter().any(|RaftEntry { log_id, payload }| {
-            let is_at_or_after =
-                |last: LogId| last.term == codec::term_of(log_id) && last.index >= log_id.index;
-            let is_stored = log_id.index <= applied_index || self.files.last().is_some_and(is_at_or_after);
-            !is_stored && !matches!(payload, EntryPayload::Blank)
-        })
+        let is_blank = |entry: &RaftEntry| matches!(entry.payload, EntryPayload::Blank);
+        entries.iter().any(|entry| !is_blank(entry) && !self.is_stored(entry, applied_index))
+    }
+
+    /// Whether a follower that has applied the log up to `applied_index` already has this entry of a leader.
+    pub(crate) fn is_stored(&self, RaftEntry { log_id, .. }: &RaftEntry, applied_index: u64) -> bool {
+        let is_at_or_after = |last: LogId| last.term == codec::term_of(log_id) && last.index >= log_id.index;
+        log_id.index <= applied_index || self.files.last().is_some_and(is_at_or_after)
     }
 
     /// Whether an entry of `bytes` may be given to the log now. If not, wakes the task that shortens the log.
@@ -246,9 +254,14 @@ impl LogRoom {
         self.files.entries(range, max_bytes)
     }
 
-    /// See [`LogReader::is_in_memory`].
-    pub(crate) fn is_in_memory(&self, index: u64) -> bool {
-        self.files.is_in_memory(index)
+    /// See [`LogReader::cached_entries`].
+    pub(crate) fn cached_entries(&self, range: Range<u64>, max_bytes: usize) -> Option<Vec<Entry>> {
+        self.files.cached_entries(range, max_bytes)
+    }
+
+    /// See [`LogReader::queued_bytes`].
+    pub(crate) fn queued_bytes(&self) -> u64 {
+        self.files.queued_bytes()
     }
 
     /// Records that the archiver needs the entries from `index` on. `now_ms` is the time of the boot clock.

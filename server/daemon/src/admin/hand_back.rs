@@ -42,7 +42,7 @@ async fn ask(daemon: Arc<Daemon>, begins: bool) -> Result<HandBackResponse, Stat
         return Err(refused(why));
     }
     if begins {
-        member.begin_hand_back().map_err(|error| Status::internal(error.to_string()))?;
+        member.begin_hand_back().await.map_err(|error| Status::internal(error.to_string()))?;
     }
     let message = format!(
         "All members stop serving permanently, and clients wait until you start ZooKeeper. It must have the same \

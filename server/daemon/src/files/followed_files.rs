@@ -4,9 +4,32 @@
 //! file watches report late or never. If the new contents are invalid, the caller keeps using the previous contents.
 
 use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
 
 use parking_lot::Mutex;
 use zke_net::causes::chain;
+
+/// The time between two calls of [`reload_regularly`].
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Calls `reload` on a thread of its own until `files` is dropped. This is for files that Raft's thread needs, because it
+/// must not wait for a disk.
+pub fn reload_regularly<T: Send + Sync + 'static>(
+    files: &Arc<T>,
+    reload: impl Fn(&T) + Send + 'static,
+) -> io::Result<()> {
+    let files = Arc::downgrade(files);
+    let run = move || {
+        loop {
+            thread::sleep(RELOAD_INTERVAL);
+            let Some(files) = files.upgrade() else { return };
+            reload(&files);
+        }
+    };
+    thread::Builder::new().name("certificates".to_owned()).spawn(run).map(drop)
+}
 
 /// The contents `C` of some files at their last read.
 pub struct FollowedFiles<C> {

@@ -47,8 +47,13 @@ pub fn metrics(daemon: Arc<Daemon>) -> Router {
 
 type Answer = (StatusCode, String);
 
-/// Reports whether the process runs and its apply thread is not stuck.
+/// Reports whether the process runs, and neither Raft's thread nor the apply thread is stuck.
 async fn livez(State(daemon): State<Arc<Daemon>>) -> Answer {
+    if daemon.clients.member.is_blocked() {
+        let reason =
+            "the thread that talks to the other members has not run for longer than syncLimit allows\n";
+        return (StatusCode::SERVICE_UNAVAILABLE, reason.to_owned());
+    }
     let answered = tokio::task::spawn_blocking(move || {
         daemon.clients.member.state().try_read_for(LIVE_TIMEOUT).is_some()
     });

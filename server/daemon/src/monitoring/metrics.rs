@@ -130,6 +130,11 @@ impl Families {
                 "Writes of this member not applied yet",
                 status.outstanding_proposals,
             ),
+            (
+                "zkd_log_queue_bytes",
+                "Entries that wait for the next flush of the log",
+                status.log_queue_bytes,
+            ),
             ("zkd_apply_level", "Apply level of the ensemble", status.apply_level.into()),
             (
                 "zkd_newest_apply_level",

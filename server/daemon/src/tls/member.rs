@@ -5,8 +5,7 @@
 //! does so only with `fips-mode=false` ([`callers`]). Otherwise every certificate that the trust store accepts counts as
 //! a member, so each ensemble needs its own trust store.
 //!
-//! The files are read for each connection, and used if they are consistent. So certificates are renewed without a
-//! restart.
+//! The files are read every second, and used if they are consistent. So certificates are renewed without a restart.
 
 use std::io;
 use std::path::Path;
@@ -27,7 +26,7 @@ use super::trust_store::TrustStore;
 use super::usage::Usage;
 use super::{Contents, TlsError, callers, provider};
 use crate::config::{HostNames, QuorumTls};
-use crate::files::followed_files::FollowedFiles;
+use crate::files::followed_files::{FollowedFiles, reload_regularly};
 
 /// The name of gRPC's protocol in a handshake.
 const HTTP2: &[u8] = b"h2";
@@ -42,10 +41,11 @@ pub fn load(settings: QuorumTls) -> Result<StoreTls, TlsError> {
     let configs = RwLock::new(configs(&settings, &contents)?);
     let files = FollowedFiles::new("TLS certificates for servers", contents);
     let current = Arc::new(Current { settings, configs, files });
+    reload_regularly(&current, Current::reload).map_err(|error| TlsError::Setup(Box::new(error)))?;
     let accepting = Arc::clone(&current);
     Ok(StoreTls {
-        connecting: Box::new(move || Ok(current.configs().0)),
-        accepting: Box::new(move || Ok(accepting.configs().1)),
+        connecting: Box::new(move || Ok(current.configs.read().0.clone())),
+        accepting: Box::new(move || Ok(accepting.configs.read().1.clone())),
         callers,
     })
 }
@@ -59,14 +59,12 @@ struct Current {
 }
 
 impl Current {
-    /// Reloads the files, and returns the current TLS configurations.
-    fn configs(&self) -> Configs {
+    fn reload(&self) {
         let read = || Contents::read(&self.settings.stores);
         self.files.reload(read, |contents| {
             *self.configs.write() = configs(&self.settings, contents)?;
             Ok(())
         });
-        self.configs.read().clone()
     }
 }
 

@@ -19,7 +19,7 @@ use rustix::io::Errno;
 
 use super::flushes::Flushes;
 use super::owner::{Owner, create_file};
-use super::{Disk, DiskFile};
+use super::{Disk, DiskFile, waits};
 use crate::StorageError;
 
 /// The lock file. It is not listed and contains no data.
@@ -58,6 +58,7 @@ impl RealDisk {
 
     /// Like [`RealDisk::open`], for a directory that is open for reading. `path` is never opened.
     pub fn lock(handle: File, path: &Path) -> Result<RealDisk, StorageError> {
+        waits::expect_allowed();
         let shown = path.display().to_string();
         let owner = Owner::of_disk(&handle);
         let lock = match create_file(&handle, LOCK, owner) {
@@ -92,6 +93,11 @@ impl RealDisk {
         self.directory.transfers.load(Relaxed)
     }
 
+    fn handle(&self) -> &File {
+        waits::expect_allowed();
+        &self.directory.handle
+    }
+
     fn real_file(&self, file: File) -> RealFile {
         RealFile { file, flushes: self.flushes(), transfers: Arc::clone(&self.directory.transfers) }
     }
@@ -103,40 +109,40 @@ impl Disk for RealDisk {
     fn create(&self, name: &str) -> io::Result<RealFile> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        let file = create_file(&self.directory.handle, plain(name)?, self.directory.owner)?;
+        let file = create_file(self.handle(), plain(name)?, self.directory.owner)?;
         Ok(self.real_file(file))
     }
 
     fn open(&self, name: &str) -> io::Result<RealFile> {
-        let file = open_in(&self.directory.handle, plain(name)?)?;
+        let file = open_in(self.handle(), plain(name)?)?;
         Ok(self.real_file(file))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        list(&self.directory.handle)
+        list(self.handle())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        Ok(unlinkat(&self.directory.handle, plain(name)?, AtFlags::empty())?)
+        Ok(unlinkat(self.handle(), plain(name)?, AtFlags::empty())?)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        let handle = &self.directory.handle;
+        let handle = self.handle();
         Ok(renameat(handle, plain(from)?, handle, plain(to)?)?)
     }
 
     fn sync_dir(&self) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
-        self.directory.handle.sync_all()
+        self.handle().sync_all()
     }
 
     fn available_bytes(&self) -> io::Result<u64> {
-        available_bytes(&self.directory.handle)
+        available_bytes(self.handle())
     }
 }
 
@@ -148,35 +154,44 @@ pub struct RealFile {
     transfers: Arc<AtomicU64>,
 }
 
+impl RealFile {
+    fn file(&self) -> &File {
+        waits::expect_allowed();
+        &self.file
+    }
+}
+
 impl DiskFile for RealFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
         self.transfers.fetch_add(1, Relaxed);
-        self.file.write_all_at(bytes, offset)
+        self.file().write_all_at(bytes, offset)
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         self.transfers.fetch_add(1, Relaxed);
-        read_at(&self.file, offset, buf)
+        read_at(self.file(), offset, buf)
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.file.metadata().map(|metadata| metadata.len())
+        self.file().metadata().map(|metadata| metadata.len())
     }
 
     fn sync_data(&self) -> io::Result<()> {
         #[cfg(feature = "fault")]
         super::crash::reached(super::Point::here());
         let begun = Instant::now();
-        let synced = self.file.sync_data();
+        #[cfg(feature = "fault")]
+        super::delay::wait(begun);
+        let synced = self.file().sync_data();
         self.flushes.record(begun, begun.elapsed());
         synced
     }
 
     #[cfg(target_os = "linux")]
     fn clear(&self, len: u64) -> io::Result<()> {
-        rustix::fs::fallocate(&self.file, FallocateFlags::ZERO_RANGE, 0, len)?;
+        rustix::fs::fallocate(self.file(), FallocateFlags::ZERO_RANGE, 0, len)?;
         Ok(())
     }
 
@@ -185,17 +200,18 @@ impl DiskFile for RealFile {
         use std::os::unix::fs::MetadataExt as _;
         /// The end of the file that is removed from the page cache: two of its largest pages.
         const UNCACHED_BYTES: u64 = 4 << 20;
-        let Ok(file) = self.file.metadata() else { return false };
+        let Ok(file) = self.file().metadata() else { return false };
         // A marked block that is cached does not show as a hole.
         let end = file.len().saturating_sub(UNCACHED_BYTES);
-        let _ = rustix::fs::fadvise(&self.file, end, None, rustix::fs::Advice::DontNeed);
+        let _ = rustix::fs::fadvise(self.file(), end, None, rustix::fs::Advice::DontNeed);
         // A file system that compresses turns written zeros into holes too, but those use no space.
         file.blocks() * 512 >= file.len()
-            && rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Hole(0)).is_ok_and(|hole| hole < file.len())
+            && rustix::fs::seek(self.file(), rustix::fs::SeekFrom::Hole(0))
+                .is_ok_and(|hole| hole < file.len())
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
+        match rustix::fs::fallocate(self.file(), FallocateFlags::empty(), 0, len) {
             // Some file systems cannot reserve space, for example NFS before 4.2.
             Err(error) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&error) => {
                 self.fill_zeros(len)

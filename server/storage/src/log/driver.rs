@@ -10,6 +10,8 @@ pub type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 /// Accepts operations in order, makes them durable in that order, and calls their callbacks in that
 /// order.
 ///
+/// No call waits for the disk, except [`LogDriver::append_here`]. So the caller must limit [`LogReader::queued_bytes`].
+///
 /// An operation is visible in [`LogDriver::reader`] when the call returns. After any error,
 /// including a refused operation ([`StorageError::OutOfOrder`]), all later operations fail.
 pub trait LogDriver: Send + Sync + 'static {

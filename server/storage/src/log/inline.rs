@@ -85,7 +85,7 @@ impl<D: Disk> State<D> {
             return None;
         }
         self.flushing = true;
-        Some(Batch { records: std::mem::take(&mut self.log.pending), done: std::mem::take(&mut self.done) })
+        Some(Batch { records: self.log.begin_flush(), done: std::mem::take(&mut self.done) })
     }
 }
 

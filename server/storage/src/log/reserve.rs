@@ -7,7 +7,7 @@
 //! more than that.
 //!
 //! The content of these files is ignored. Files that are missing or too short after a crash are
-//! created again. The reserve never removes other files, and never waits.
+//! created again. The reserve never removes other files, and never waits for space.
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,10 @@ pub struct Reserve<D: Disk> {
 struct Shared<D> {
     disk: D,
     segment_bytes: u64,
+    /// Never locked during a call of the disk, so that a hanging disk blocks no reader.
     held: Mutex<ReserveState>,
+    /// Locked while reserve files are renamed or removed. Only its holder changes their count.
+    names: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -65,7 +68,7 @@ impl<D: Disk> Reserve<D> {
             }
         }
         let held = Mutex::new(ReserveState { count: held, ..ReserveState::default() });
-        Ok(Reserve { shared: Arc::new(Shared { disk, segment_bytes, held }) })
+        Ok(Reserve { shared: Arc::new(Shared { disk, segment_bytes, held, names: Mutex::default() }) })
     }
 
     pub fn segment_bytes(&self) -> u64 {
@@ -106,7 +109,7 @@ impl<D: Disk> Reserve<D> {
         }
         // If recycled segments have filled the reserve, the volume may still have no space for
         // other files.
-        let Shared { disk, segment_bytes, held } = &*self.shared;
+        let Shared { disk, segment_bytes, held, .. } = &*self.shared;
         if held.lock().no_room {
             let free = disk
                 .available_bytes()
@@ -119,49 +122,55 @@ impl<D: Disk> Reserve<D> {
     /// Renames a reserve file to `to`. The caller erases its old content and makes the name durable.
     /// Returns `false` if none is left.
     pub(super) fn take(&self, to: &str) -> Result<bool, StorageError> {
-        let Shared { disk, held, .. } = &*self.shared;
-        let mut held = held.lock();
-        held.no_room = true;
-        let Some(last) = held.count.checked_sub(1) else { return Ok(false) };
+        let Shared { disk, held, names, .. } = &*self.shared;
+        let _names = names.lock();
+        held.lock().no_room = true;
+        let Some(last) = self.shared.count().checked_sub(1) else { return Ok(false) };
         let from = name(last);
         disk.rename(&from, to).map_err(|e| StorageError::io("take", &from, e))?;
-        held.count = last;
+        held.lock().count = last;
         Ok(true)
     }
 
     /// Adds the file `from`, a segment that is no longer needed, to the reserve. Returns `false` if
     /// the reserve does not need it. The caller syncs the directory.
     pub(super) fn put(&self, from: &str, bytes: u64) -> Result<bool, StorageError> {
-        let Shared { disk, segment_bytes, held } = &*self.shared;
-        let mut held = held.lock();
-        if bytes != *segment_bytes || held.count == SEGMENTS || held.making {
+        let Shared { disk, segment_bytes, held, names } = &*self.shared;
+        let _names = names.lock();
+        let ReserveState { count, making, .. } = *held.lock();
+        if bytes != *segment_bytes || count == SEGMENTS || making {
             return Ok(false);
         }
-        disk.rename(from, &name(held.count)).map_err(|e| StorageError::io("set aside", from, e))?;
-        held.count += 1;
+        disk.rename(from, &name(count)).map_err(|e| StorageError::io("set aside", from, e))?;
+        held.lock().count += 1;
         Ok(true)
     }
 
     /// Removes reserve files to free `bytes` on the volume, for data that must be written now.
     /// Returns `false` if there is not enough.
     pub fn give_back(&self, bytes: u64) -> Result<bool, StorageError> {
-        let Shared { disk, segment_bytes, held } = &*self.shared;
-        let mut held = held.lock();
-        let count = usize::try_from(bytes.div_ceil(*segment_bytes)).unwrap_or(usize::MAX);
-        let Some(left) = held.count.checked_sub(count) else { return Ok(false) };
-        held.no_room = true;
-        while held.count > left {
-            let name = name(held.count - 1);
+        let Shared { disk, segment_bytes, held, names } = &*self.shared;
+        let _names = names.lock();
+        let needed = usize::try_from(bytes.div_ceil(*segment_bytes)).unwrap_or(usize::MAX);
+        let count = self.shared.count();
+        let Some(left) = count.checked_sub(needed) else { return Ok(false) };
+        held.lock().no_room = true;
+        for name in (left..count).rev().map(name) {
             disk.remove(&name).map_err(|e| StorageError::io("remove", &name, e))?;
-            held.count -= 1;
+            held.lock().count -= 1;
         }
         Ok(true)
     }
 }
 
 impl<D: Disk> Shared<D> {
+    fn count(&self) -> usize {
+        self.held.lock().count
+    }
+
     /// Records that a reserve file is being created. Returns `false` if no file is missing.
     fn start_creating(&self) -> bool {
+        let _names = self.names.lock();
         let mut held = self.held.lock();
         held.making = held.count < SEGMENTS;
         held.making
@@ -186,9 +195,9 @@ impl<D: Disk> Shared<D> {
         }
         // Only the rename needs the lock, so that a caller that takes a file never waits for the
         // disk.
-        let mut held = self.held.lock();
-        self.disk.rename(&unfinished, &name(held.count)).map_err(failed("name"))?;
-        held.count += 1;
+        let _names = self.names.lock();
+        self.disk.rename(&unfinished, &name(self.count())).map_err(failed("name"))?;
+        self.held.lock().count += 1;
         Ok(())
     }
 }

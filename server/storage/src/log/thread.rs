@@ -17,26 +17,16 @@ use super::record::Record;
 use super::view::View;
 use super::writer::{NumberedRecord, Writer};
 use super::{Entry, Log, LogId, LogReader, Vote, zeros};
-use crate::{Disk, StorageError};
-
-/// The size of the queue. If it is full, callers wait. This happens only if the disk is slower than
-/// the network, and a longer queue would then only increase the latency. The batch that is being
-/// written can have the same size again.
-const QUEUE_BYTES_MAX: usize = 16 << 20;
+use crate::{Disk, DiskFile, StorageError};
 
 /// The interval for checking whether a full volume has space again. It is short enough not to be
 /// noticed, and long enough that repeatedly creating and removing a part of a segment costs little.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The cost of an operation in the queue, in addition to its payload.
-const JOB_BYTES: usize = 128;
-
 /// Runs a [`Log`] that any thread can use. Dropping it waits until all operations are durable or
 /// have failed.
 ///
-/// A call blocks only while the queue is full, except for [`LogDriver::append_here`]. Callbacks run
-/// on the log's thread and must be short. The callback of a refused operation runs in the call
-/// itself.
+/// Callbacks run on the log's thread and must be short. The callback of a refused operation runs in the call itself.
 pub struct LogThread<D: Disk> {
     queue: Arc<Queue>,
     /// The writer of the segment files. It is locked only by the thread that has set [`WriteQueue::writing`] or, while
@@ -50,7 +40,6 @@ pub struct LogThread<D: Disk> {
 struct Queue {
     state: Mutex<WriteQueue>,
     work: Condvar,
-    room: Condvar,
     /// Notified when the log is closed or purged. It is separate from `work`, because a thread that
     /// waits for disk space cannot process other operations.
     urgent: Condvar,
@@ -60,7 +49,6 @@ struct Queue {
 struct WriteQueue {
     records: Vec<NumberedRecord>,
     done: Vec<Report>,
-    bytes: usize,
     /// Whether a batch is being written, by the log's thread or by a caller. New operations are
     /// written after it.
     writing: bool,
@@ -100,11 +88,10 @@ impl<D: Disk> LogThread<D> {
     /// Queues an operation for the log's thread.
     fn submit(
         &self,
-        bytes: usize,
         change: impl FnOnce(&View<D::File>) -> Result<Vec<NumberedRecord>, StorageError>,
         done: Done,
     ) {
-        if self.accept(bytes, change, done) {
+        if self.accept(change, done) {
             self.queue.work.notify_one();
         }
     }
@@ -113,21 +100,16 @@ impl<D: Disk> LogThread<D> {
     /// Returns true if no write is in progress, so the log's thread must be woken.
     fn accept(
         &self,
-        bytes: usize,
         change: impl FnOnce(&View<D::File>) -> Result<Vec<NumberedRecord>, StorageError>,
         done: Done,
     ) -> bool {
         let mut waiting = self.queue.state.lock();
-        while waiting.bytes > QUEUE_BYTES_MAX {
-            self.queue.room.wait(&mut waiting);
-        }
         let records = if waiting.refused { Err(StorageError::Poisoned) } else { change(&self.view) };
         match records {
             Ok(records) => {
                 waiting.records.extend(records);
                 let records = waiting.records.len();
                 waiting.done.push(Report { records, done });
-                waiting.bytes += bytes + JOB_BYTES;
                 !waiting.writing
             }
             Err(refused) => {
@@ -151,9 +133,8 @@ impl<D: Disk> LogThread<D> {
             self.queue.work.notify_one();
             return;
         }
-        let Some(batch) = waiting.take() else { return };
+        let Some(batch) = waiting.take(&self.view) else { return };
         drop(waiting);
-        self.queue.room.notify_all();
         let result = writer.write(&batch.records, &self.view);
         drop(writer);
         batch.answer(result);
@@ -172,10 +153,11 @@ impl WriteQueue {
 
     /// Takes all pending operations and marks a write as in progress. The caller must clear that
     /// mark. Returns `None` if there are no operations, or if a write is already in progress.
-    fn take(&mut self) -> Option<WriteQueue> {
+    fn take(&mut self, view: &View<impl DiskFile>) -> Option<WriteQueue> {
         if self.writing || self.is_empty() {
             return None;
         }
+        view.begin_flush();
         let WriteQueue { refused, closed, .. } = *self;
         Some(std::mem::replace(self, WriteQueue { writing: true, refused, closed, ..WriteQueue::default() }))
     }
@@ -200,10 +182,9 @@ fn run<D: Disk>(writer: &Mutex<Writer<D>>, view: &View<D::File>, queue: &Queue) 
     let (begun, mut needs_review) = (Instant::now(), true);
     let mut waiting = queue.state.lock();
     loop {
-        match waiting.take() {
+        match waiting.take(view) {
             Some(mut batch) => {
                 drop(waiting);
-                queue.room.notify_all();
                 let result = write(&mut writer.lock(), &mut batch, view, queue);
                 batch.answer(result);
                 needs_review = writer.lock().review_zeros(begun.elapsed());
@@ -300,7 +281,6 @@ impl Drop for AnswerPendingOnDrop<'_> {
             &mut *self.0.state.lock(),
             WriteQueue { refused: true, ..WriteQueue::default() },
         );
-        self.0.room.notify_all();
         rest.answer(Err(StorageError::Poisoned));
     }
 }
@@ -311,35 +291,31 @@ impl<D: Disk> LogDriver for LogThread<D> {
     const IS_INLINE: bool = false;
 
     fn append(&self, entries: Vec<Entry>, done: Done) {
-        self.submit(bytes_of(&entries), |view| view.append(&entries), done);
+        self.submit(|view| view.append(&entries), done);
     }
 
     fn append_here(&self, entries: Vec<Entry>, done: Done) {
-        if self.accept(bytes_of(&entries), |view| view.append(&entries), done) {
+        if self.accept(|view| view.append(&entries), done) {
             self.write_here();
         }
     }
 
     fn save_vote(&self, vote: Vote, done: Done) {
-        self.submit(0, |view| view.save_vote(vote), done);
+        self.submit(|view| view.save_vote(vote), done);
     }
 
     fn truncate_after(&self, after: Option<LogId>, done: Done) {
-        self.submit(0, |view| view.truncate_after(after), done);
+        self.submit(|view| view.truncate_after(after), done);
     }
 
     fn purge(&self, upto: LogId, done: Done) {
-        self.submit(0, |view| view.purge(upto), done);
+        self.submit(|view| view.purge(upto), done);
         self.queue.urgent.notify_one();
     }
 
     fn reader(&self) -> LogReader<D> {
         LogReader { view: self.view.clone() }
     }
-}
-
-fn bytes_of(entries: &[Entry]) -> usize {
-    entries.iter().map(|entry| entry.payload.bytes().len() + JOB_BYTES).sum()
 }
 
 impl<D: Disk> Drop for LogThread<D> {

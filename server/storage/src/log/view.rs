@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -25,6 +25,8 @@ pub(super) struct View<F> {
     tail_cache_bytes: usize,
     full: AtomicBool,
     has_next_segment: AtomicBool,
+    /// See [`super::LogReader::queued_bytes`]. It changes under the lock of the driver.
+    queued_bytes: AtomicU64,
 }
 
 struct Inner<F> {
@@ -87,7 +89,8 @@ impl<F: DiskFile> View<F> {
             unwritten_bytes: 0,
         };
         let (full, has_next_segment) = (AtomicBool::new(false), AtomicBool::new(false));
-        View { inner: RwLock::new(inner), salt, tail_cache_bytes, full, has_next_segment }
+        let queued_bytes = AtomicU64::new(0);
+        View { inner: RwLock::new(inner), salt, tail_cache_bytes, full, has_next_segment, queued_bytes }
     }
 
     /// Appends all entries, or none.
@@ -106,7 +109,17 @@ impl<F: DiskFile> View<F> {
             records.push(NumberedRecord { ticket, record });
         }
         inner.evict(self.tail_cache_bytes);
+        self.queued_bytes.fetch_add(entries.iter().map(|entry| cost(entry) as u64).sum(), Ordering::Relaxed);
         Ok(records)
+    }
+
+    /// Called when a flush takes all operations that have waited for it.
+    pub fn begin_flush(&self) {
+        self.queued_bytes.store(0, Ordering::Relaxed);
+    }
+
+    pub fn queued_bytes(&self) -> u64 {
+        self.queued_bytes.load(Ordering::Relaxed)
     }
 
     pub fn save_vote(&self, vote: Vote) -> Result<Vec<NumberedRecord>, StorageError> {
@@ -201,9 +214,11 @@ impl<F: DiskFile> View<F> {
         inner.index.last_before(first_kept.last().map_or(segment, |source| source.number))
     }
 
-    /// See [`super::LogReader::is_in_memory`].
-    pub fn is_in_memory(&self, index: u64) -> bool {
-        index >= self.inner.read().tail_first()
+    /// See [`super::LogReader::cached_entries`].
+    pub fn cached_entries(&self, range: Range<u64>, max_bytes: usize) -> Option<Vec<Entry>> {
+        let inner = self.inner.read();
+        let from = range.start.max(inner.index.first_index());
+        (from >= inner.tail_first().min(range.end)).then(|| inner.plan(range, max_bytes).1)
     }
 
     /// See [`super::LogReader::entries`].
@@ -384,9 +399,10 @@ mod tests {
         let buffer = Bytes::from(vec![b'a'; 64 << 10]);
         log.append(&[Entry { payload: Payload::Proposal(buffer.slice(..900)), ..entry(0, b'a') }]);
         log.append(&(1..=TAIL_ENTRIES_MAX).map(|index| entry(index, b'b')).collect::<Vec<_>>());
-        assert!(log.view.is_in_memory(0), "the entry is not written yet");
+        assert!(log.view.cached_entries(0..1, 0).is_some(), "the entry is not written yet");
         log.flush().unwrap();
-        assert!(buffer.is_unique() && log.view.is_in_memory(1));
+        assert!(buffer.is_unique() && log.view.cached_entries(0..1, 0).is_none());
+        assert_eq!(log.view.cached_entries(1..2, 0), Some(vec![entry(1, b'b')]));
         assert_eq!(log.view.entries(0..1, 0).unwrap(), [entry(0, b'a')]);
     }
 
@@ -400,7 +416,7 @@ mod tests {
         log.flush().unwrap();
         let (runs, tail) = log.view.inner.read().plan(0..10, usize::MAX);
         assert!(runs.len() > 1 && tail.is_empty());
-        assert!(!log.view.is_in_memory(9) && log.view.is_in_memory(10));
+        assert_eq!([9..11, 10..11].map(|range| log.view.cached_entries(range, 0)), [None, Some(Vec::new())]);
 
         for index in 10..60 {
             log.append(&[entry(index, b'b')]);

@@ -16,7 +16,7 @@ use crate::members::LIMIT;
 const SLOW: &str = "the disk is slow";
 
 /// Returns a free address for HTTP, and the lines that configure it.
-fn http() -> (SocketAddr, String) {
+pub(super) fn http() -> (SocketAddr, String) {
     let port = free_ports(1).unwrap()[0];
     let lines = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n");
     (([127, 0, 0, 1], port).into(), lines)

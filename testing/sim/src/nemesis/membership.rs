@@ -185,7 +185,7 @@ impl Operator {
     async fn add_learner_on(&self, control: &Control, machine: usize) -> Option<(MemberId, LogIndex)> {
         let blank = self.world.process(machine)?.clients.member.clone();
         let id = blank.status().identity.member;
-        blank.join(control.status.identity.ensemble?, id).ok()?;
+        blank.join(control.status.identity.ensemble?, id).await.ok()?;
         let node = self.world.node(machine);
         let config = control.admin.status().config_index;
         let config = control.admin.add_learner(control.epoch, config, id, node).await.ok()?;

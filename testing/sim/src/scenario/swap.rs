@@ -92,11 +92,12 @@ impl Site {
             true => self.world.cut_off(first),
             false => self.disturb_once(false).await,
         }
-        while self
-            .world
-            .process(first)
-            .is_none_or(|process| process.clients.member.begin_hand_back().is_err())
-        {
+        loop {
+            if let Some(process) = self.world.process(first)
+                && process.clients.member.begin_hand_back().await.is_ok()
+            {
+                break;
+            }
             self.tick().await;
         }
         let member = self.world.member(first);

@@ -66,7 +66,7 @@ fn a_member_is_still_notified_after_its_abandoned_link_has_ended() {
             to: Some(world.member(leader).status().identity.member),
         };
         let (near, far) = FrameStream::pair();
-        let Ok(serving) = world.member(leader).accept(hello, None, far) else {
+        let Ok(serving) = world.member(leader).accept(hello, None, far).await else {
             panic!("the link is refused")
         };
         world.spawn(serving);

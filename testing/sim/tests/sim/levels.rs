@@ -129,7 +129,7 @@ fn a_blank_member_without_the_apply_level_cannot_join() {
         let epoch = admin.take_control().await.expect("this member leads");
         let status = admin.status();
         let (ensemble, id) = (status.identity.ensemble, world.member(blank).origin().member);
-        world.member(blank).join(ensemble.expect("it serves"), id).expect("it is blank");
+        world.member(blank).join(ensemble.expect("it serves"), id).await.expect("it is blank");
         // This call may fail, because the learner may not catch up.
         let _ = admin.add_learner(epoch, status.config_index, id, world.node(blank)).await;
         assert!(

@@ -140,7 +140,7 @@ fn a_leader_reaches_a_member_whose_address_has_changed() {
         let admin = world.member(leader);
         let epoch = admin.take_control().await.expect("this member leads");
         let (ensemble, id) = (admin.status().identity.ensemble, world.member(blank).origin().member);
-        world.member(blank).join(ensemble.expect("it serves"), id).expect("it is blank");
+        world.member(blank).join(ensemble.expect("it serves"), id).await.expect("it is blank");
         let wrong = PeerNode { address: "nowhere:2888".to_owned(), ..world.node(blank) };
         for node in [wrong, world.node(blank)] {
             let config = admin.status().config_index;

@@ -160,11 +160,11 @@ fn a_retired_disk_comes_back_as_another_member() {
         assert!(again.is_err(), "an id is never used twice");
 
         let ensemble = status.identity.ensemble.expect("it serves");
-        world.member(victim).join(ensemble, retired).expect("a retired disk can be renewed");
+        world.member(victim).join(ensemble, retired).await.expect("a retired disk can be renewed");
         world.restart(victim).await;
         let renewed = world.member(victim).status().identity;
         assert_ne!(renewed.member, retired);
-        world.member(victim).join(ensemble, renewed.member).expect("it is blank");
+        world.member(victim).join(ensemble, renewed.member).await.expect("it is blank");
         let added = admin.add_learner(epoch, config_index, renewed.member, world.node(victim)).await;
         let voters = remaining.into_iter().chain([renewed.member]).collect();
         let config_index = added.expect("a new id is welcome");

@@ -2,7 +2,8 @@
 //!
 //! The other members commit without the leader's own disk, so nothing else would end the term. But this member could no
 //! longer save a vote, and its disk may never recover. A hand-over stops the member's reads until its vote is saved, so a
-//! short hang and a disk that is only slow are not reported.
+//! short hang and a disk that is only slow are not reported, unless they fill the [queue](crate::log_queue) of the log. That
+//! stops the writes of all members.
 //!
 //! [`Flushes`] measures how long a flush hangs, even while the disk blocks the thread that Raft and this watch run on.
 //! [`FlushWatch`] is pure. It counts at most two intervals for each check, so that a process that was suspended for a
@@ -28,7 +29,10 @@ pub(super) struct FlushObservation {
     pub(super) flush_ms: u64,
     pub(super) flush_ms_max: u64,
     pub(super) log_is_full: bool,
+    pub(super) queue_is_full: bool,
     pub(super) has_healthier_quorum: bool,
+    /// Whether this leader waits for its disk to save the vote for another member.
+    pub(super) is_replaced: bool,
 }
 
 /// Measures how long the disk hangs while this member leads.
@@ -39,6 +43,10 @@ pub(super) struct FlushWatch {
     alone_ms: u64,
     /// The value of `hung_ms` at which this hang was reported.
     reported_ms: Option<u64>,
+    /// The time for which the queue has been full while the others had better disks.
+    queue_ms: u64,
+    /// Whether the full queue was reported, and this member has since neither recovered nor saved a vote.
+    has_given_way: bool,
 }
 
 impl FlushWatch {
@@ -50,13 +58,22 @@ impl FlushWatch {
             *self = FlushWatch { hung_ms: self.hung_ms.min(HANG_MS_MAX + 1), ..FlushWatch::default() };
             return if (before_ms..self.hung_ms).contains(&HANG_MS_MAX) { Hang::Begun } else { Hang::None };
         }
-        self.alone_ms =
-            if seen.has_healthier_quorum { count_ms(self.alone_ms, elapsed_ms, self.hung_ms) } else { 0 };
+        // A leader that was replaced gets no further reports about the other disks, so the last ones stay valid.
+        self.has_given_way &= seen.is_replaced || seen.queue_is_full;
+        let others_work = seen.has_healthier_quorum || self.has_given_way && seen.is_replaced;
+        self.alone_ms = if others_work { count_ms(self.alone_ms, elapsed_ms, self.hung_ms) } else { 0 };
+        let stops_writes = seen.queue_is_full && seen.has_healthier_quorum;
+        let queue_before_ms = self.queue_ms;
+        self.queue_ms = if stops_writes { count_ms(queue_before_ms, elapsed_ms, u64::MAX) } else { 0 };
         self.reported_ms.take_if(|_| self.hung_ms < before_ms);
         match self.reported_ms {
             Some(reported_ms) if self.hung_ms > reported_ms + SUCCESSOR_WAIT_MS => Hang::Lasting,
             None if self.hung_ms > seen.flush_ms_max && self.alone_ms > HANG_MS_MAX => {
                 self.reported_ms = Some(self.hung_ms);
+                Hang::Begun
+            }
+            None if (queue_before_ms..self.queue_ms).contains(&HANG_MS_MAX) => {
+                self.has_given_way = true;
                 Hang::Begun
             }
             _ => Hang::None,
@@ -111,6 +128,7 @@ impl Stalls {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
@@ -124,7 +142,9 @@ mod tests {
             flush_ms,
             flush_ms_max: HANG_MS_MAX,
             log_is_full: false,
+            queue_is_full: false,
             has_healthier_quorum: true,
+            is_replaced: false,
         }
     }
 
@@ -144,6 +164,30 @@ mod tests {
     fn a_leader_with_a_hung_disk_tries_one_leadership_transfer_and_then_shuts_down() {
         let hung = reports(|now_ms| (now_ms, now_ms <= 3_520));
         assert_eq!(hung, [(1_280, Hang::Begun), (3_520, Hang::Lasting)]);
+    }
+
+    /// Like [`reports`] with the default `syncLimit`, for a flush that hangs and fills the queue in `full_ms`.
+    fn queue_reports(full_ms: Range<u64>, change: impl Fn(u64, &mut FlushObservation)) -> Vec<(u64, Hang)> {
+        let mut watch = FlushWatch::default();
+        let reported = (0..40).map(|check| check * CHECK_INTERVAL_MS).map(|now_ms| {
+            let queue_is_full = full_ms.contains(&now_ms);
+            let mut seen = FlushObservation { flush_ms_max: 10_000, queue_is_full, ..hang(now_ms) };
+            change(now_ms, &mut seen);
+            (now_ms, watch.check(CHECK_INTERVAL_MS, seen))
+        });
+        reported.filter(|(_, hang)| *hang != Hang::None).collect()
+    }
+
+    #[test]
+    fn a_full_queue_makes_a_leader_hand_over_early_but_not_exit_early() {
+        let replaced = |now_ms, seen: &mut FlushObservation| {
+            (seen.is_replaced, seen.has_healthier_quorum) = (now_ms > 3_200, now_ms < 4_000);
+        };
+        let late = [(10_240, Hang::Begun), (12_480, Hang::Lasting)];
+        assert_eq!(queue_reports(2_000..20_000, replaced), [(3_200, Hang::Begun), late[0], late[1]]);
+        assert_eq!(queue_reports(0..0, replaced), [], "an election has replaced it");
+        assert_eq!(queue_reports(2_000..2_900, |_, _| {}), late, "a burst");
+        assert_eq!(queue_reports(2_000..20_000, |_, seen| seen.has_healthier_quorum = false), []);
     }
 
     #[test]

@@ -45,6 +45,7 @@ fn view_of(leader: u64, members: &[Faults]) -> View {
         disk: if own.hangs { HUNG } else { DiskHealth::default() },
         voter_sets: vec![ids.clone().collect()],
         others: ids.filter(|id| *id != leader).map(voter).collect(),
+        is_replaced: false,
         has_recent_quorum: true,
         has_uncommitted: false,
         is_short_of_space: own.full,

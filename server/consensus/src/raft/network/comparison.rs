@@ -12,7 +12,6 @@ use zke_tree::fault::is_on;
 
 use super::PeerClient;
 use crate::history::frames::{Answer, Verdict};
-use crate::history::outline::Outline;
 use crate::transport::dials::first_answer;
 use crate::transport::peer::{self, FrameStream, StreamKind};
 use crate::types::{RaftVote, TypeConfig, codec};
@@ -49,11 +48,14 @@ impl<R: AsyncRuntime> PeerClient<R> {
         let has_rival = their_vote.committed && their_vote.leader_id.term == term && their_vote != vote;
         #[cfg(feature = "fault")]
         let has_rival = has_rival && !is_on("rival-writes-ignored");
-        let is_contained = |outline: &Outline| {
-            !(has_rival && outline.has_proposal_of(term)) && self.history.contains(term, outline)
+        let incarnation = outline.as_ref().map(|outline| outline.incarnation);
+        let is_contained = match outline {
+            None => true,
+            Some(outline) if has_rival && outline.has_proposal_of(term) => false,
+            Some(outline) => self.history.contains(term, outline).await?,
         };
-        if outline.as_ref().is_none_or(is_contained) {
-            self.followers.lock().admit(self.target, term, outline.map(|outline| outline.incarnation));
+        if is_contained {
+            self.followers.lock().admit(self.target, term, incarnation);
             return Ok(());
         }
         let verdict = if self.is_confirmed(term).await {

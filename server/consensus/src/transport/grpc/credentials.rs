@@ -1,5 +1,5 @@
-//! The certificates of a member, and the checks of open connections against them. The files are read for each check,
-//! because they are replaced while the process runs.
+//! The certificates of a member, and the checks of open connections against them. Each check asks for the files
+//! again, because they are replaced while the process runs.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use zke_net::tls::{self, ClientIdentity, PeerInfo, TlsError};
 /// The time between two checks whether the certificate with which a stream was opened is still accepted.
 const ISSUE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The PEM files of this member, read each time they are needed.
+/// The PEM files of this member.
+#[derive(Clone)]
 pub struct PemFiles {
     pub ca: Vec<u8>,
     pub certificate: Vec<u8>,
@@ -32,6 +33,7 @@ pub(super) struct PublicFiles {
 /// The certificates of one member of one ensemble.
 pub struct Credentials {
     pub identities: Identities,
+    /// Returns the current files. For the port of the members, it is called on Raft's thread, and must not use a disk.
     pub load: Box<dyn Fn() -> io::Result<PemFiles> + Send + Sync>,
 }
 

@@ -1,7 +1,7 @@
 //! Opens streams to other members.
 //!
 //! A stream is opened at the first IP address of the member that accepts it: see [`zke_net::resolver`]. For every new
-//! connection, the certificates are read again, because they are renewed while the process runs. A kept connection that
+//! connection, the current certificates are used, because they are renewed while the process runs. A kept connection that
 //! fails or is silent is replaced, so a connection error always describes a new one.
 
 use std::collections::HashMap;

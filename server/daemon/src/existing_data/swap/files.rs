@@ -39,16 +39,21 @@ impl Files {
         }
     }
 
+    fn place(&self) -> &Place {
+        zke_storage::disk::waits::expect_allowed();
+        &self.place
+    }
+
     /// Returns `None` if there are no files.
     pub fn directory(&self) -> Result<Option<Directory>, DirectoryError> {
-        let Place { data_dir, log_dir } = &self.place;
+        let Place { data_dir, log_dir } = self.place();
         let has_files =
             self.place.has_files().map_err(|source| DirectoryError::Io { path: data_dir.clone(), source })?;
         has_files.then(|| Directory::open(data_dir, (log_dir != data_dir).then_some(log_dir))).transpose()
     }
 
     fn room_for(&self, snapshot_bytes: u64, memory_bytes: u64) -> Result<()> {
-        place::expect_writable(&self.place)?;
+        place::expect_writable(self.place())?;
         // ZooKeeper writes a snapshot of its own at its start, and preallocates a log.
         expect_free(&self.place.data_dir, 2 * EXPORT_FACTOR * snapshot_bytes + LOG_SEGMENT_BYTES)?;
         expect_free(&self.place.log_dir, LOG_SEGMENT_BYTES)?;
@@ -99,11 +104,11 @@ impl OldFiles for Files {
     }
 
     fn is_fenced(&self) -> io::Result<bool> {
-        self.place.is_fenced().map_err(self.failed("look for the fence"))
+        self.place().is_fenced().map_err(self.failed("look for the fence"))
     }
 
     fn fence(&self) -> io::Result<()> {
-        self.place.fence().map_err(self.failed("write the fence"))
+        self.place().fence().map_err(self.failed("write the fence"))
     }
 
     fn expect_room(&self, snapshot_bytes: u64, memory_bytes: u64) -> io::Result<()> {
@@ -112,20 +117,21 @@ impl OldFiles for Files {
 
     fn stage(&self, state: &State, zxid: Zxid) -> io::Result<()> {
         let snapshot = export::snapshot(state, zxid).map_err(io::Error::other)?;
-        self.place.stage(snapshot, zxid.0).map_err(self.failed("write the export for the server"))
+        self.place().stage(snapshot, zxid.0).map_err(self.failed("write the export for the server"))
     }
 
     fn install(&self, zxid: Zxid) -> io::Result<()> {
-        self.place
+        self.place()
             .install(zxid.0, self.is_log_dir_known)
             .map_err(self.failed("replace the files of the server"))
     }
 
     fn remove_fence(&self) -> io::Result<()> {
-        self.place.remove_fence().map_err(self.failed("remove the fence"))
+        self.place().remove_fence().map_err(self.failed("remove the fence"))
     }
 
     fn has_run_on(&self, zxid: Zxid) -> bool {
-        self.place.was_started() || self.position().is_ok_and(|end| end.is_some_and(|end| end.zxid > zxid.0))
+        self.place().was_started()
+            || self.position().is_ok_and(|end| end.is_some_and(|end| end.zxid > zxid.0))
     }
 }

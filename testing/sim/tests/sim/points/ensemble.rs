@@ -195,7 +195,7 @@ async fn step(world: &World, machine: usize, old: MemberId) -> Option<bool> {
     if voters.remove(&old) {
         admin.change_voters(epoch, config, voters, [old].into()).await.ok()?;
     } else if identity.state.has_left() {
-        own.join(ensemble, old).ok()?;
+        own.join(ensemble, old).await.ok()?;
         let _control = world.process_control().await;
         world.end(machine, End::Stop).await;
         world.boot(machine).await;

@@ -120,6 +120,7 @@ fn a_learner_confirms_no_deposed_leader() {
             world
                 .member(learner)
                 .join(status.identity.ensemble.expect("it serves"), id)
+                .await
                 .expect("it is blank");
             admin
                 .add_learner(epoch, status.config_index, id, world.node(learner))
