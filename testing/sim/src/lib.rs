@@ -31,4 +31,5 @@ mod witness;
 pub mod world;
 
 pub use chronicle::Chronicle;
+pub use process_time::block_running_thread;
 pub use world::World;

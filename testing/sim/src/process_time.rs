@@ -1,7 +1,7 @@
-//! Pauses a process while its clocks continue, as a busy machine or a SIGSTOP does.
+//! Pauses a process while its clocks continue, as a busy machine or a SIGSTOP does, or blocks one of its threads.
 //!
-//! A member runs on [`ProcessRuntime`]. All tasks that it starts belong to its process, and none of
-//! them is polled while the process is paused. Messages from others wait during that time, and its
+//! A member runs on [`ProcessRuntime`]. All tasks that it starts belong to its process and its thread, and none of
+//! them is polled while either is paused. Messages from others wait during that time, and its
 //! timers are late.
 
 use std::cell::RefCell;
@@ -22,9 +22,18 @@ thread_local! {
     static RUNNING: RefCell<Option<ProcessTime>> = const { RefCell::new(None) };
 }
 
-/// Whether a process is paused.
+/// Whether a thread is still blocked.
+type IsBlocked = Box<dyn Fn() -> bool + Send>;
+
+/// The time between two checks whether a thread is still blocked.
+const BLOCKED_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Whether a thread of a process may run.
 #[derive(Clone, Debug, Default)]
-pub struct ProcessTime(Arc<Mutex<Pause>>);
+pub struct ProcessTime {
+    process: Arc<Mutex<Pause>>,
+    thread: Arc<Mutex<Pause>>,
+}
 
 #[derive(Debug, Default)]
 struct Pause {
@@ -33,35 +42,71 @@ struct Pause {
     waiting: Vec<Waker>,
 }
 
-impl ProcessTime {
-    pub fn pause(&self) {
-        self.0.lock().paused = true;
-    }
-
-    pub fn resume(&self) {
-        let waiting = {
-            let mut pause = self.0.lock();
-            pause.paused = false;
-            std::mem::take(&mut pause.waiting)
-        };
+impl Pause {
+    fn end(pause: &Mutex<Pause>) {
+        let waiting = std::mem::take(&mut *pause.lock()).waiting;
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Makes `future` and all tasks that it starts part of this process.
+    fn must_wait(&mut self, context: &Context<'_>) -> bool {
+        if self.paused {
+            self.waiting.push(context.waker().clone());
+        }
+        self.paused
+    }
+}
+
+impl ProcessTime {
+    /// Returns another thread of the same process.
+    pub fn other_thread(&self) -> ProcessTime {
+        ProcessTime { process: self.process.clone(), thread: Arc::default() }
+    }
+
+    /// Pauses all threads of the process.
+    pub fn pause(&self) {
+        self.process.lock().paused = true;
+    }
+
+    pub fn resume(&self) {
+        Pause::end(&self.process);
+    }
+
+    /// Pauses this thread alone, until `is_blocked` returns false.
+    pub fn block_while(&self, is_blocked: IsBlocked) {
+        self.thread.lock().paused = true;
+        let time = self.clone();
+        SimRuntime::spawn(async move {
+            while time.is_blocked() && is_blocked() {
+                SimRuntime::sleep(BLOCKED_INTERVAL).await;
+            }
+            time.unblock();
+        });
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        self.thread.lock().paused
+    }
+
+    pub fn unblock(&self) {
+        Pause::end(&self.thread);
+    }
+
+    /// Makes `future` and all tasks that it starts part of this thread.
     pub fn run<F: Future>(&self, future: F) -> InProcess<F> {
         InProcess { process: self.clone(), future: Box::pin(future) }
     }
 
     fn must_wait(&self, context: &Context<'_>) -> bool {
-        let mut pause = self.0.lock();
-        if pause.paused {
-            pause.waiting.push(context.waker().clone());
-        }
-        pause.paused
+        self.process.lock().must_wait(context) || self.thread.lock().must_wait(context)
     }
 }
 
-/// A future that is polled only while its process is not paused.
+/// Blocks the thread of the task that is being polled.
+pub fn block_running_thread(is_blocked: IsBlocked) {
+    RUNNING.with_borrow(|time| time.as_ref().expect("a member runs in a process").block_while(is_blocked));
+}
+
+/// A future that is polled only while its process and its thread run.
 pub struct InProcess<F> {
     process: ProcessTime,
     future: Pin<Box<F>>,

@@ -72,6 +72,8 @@ pub fn run_with(seed: u64, writers: Habit) -> Outcome {
     let mut random = StdRng::seed_from_u64(seed);
     let mut options = options(&mut random);
     let mut shape = Shape::draw(&mut random);
+    // The queue of the log holds a single write, some dozens, or all.
+    options.log_queue_bytes = [0, 4 << 10, Options::LOG_QUEUE_BYTES][random.random_range(0..3)];
     if writers == Habit::Keeper {
         // A run has too few entries for a purge by their number, so only a limit in bytes causes snapshot transfers.
         (options.snapshot_log_bytes, shape.segment_bytes) = (Some(4 << 10), 4 << 10);
@@ -109,8 +111,8 @@ pub fn judged<F: Future<Output = ()> + Send + 'static>(
 /// Converts a panic message into a finding. Messages of the harness already name their check. All others are assertions
 /// of a member.
 fn finding_of(said: &str) -> String {
-    const ORACLES: [&str; 10] =
-        ["EQ:", "LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:", "QUIET:"];
+    const ORACLES: [&str; 11] =
+        ["EQ:", "LIVE:", "START:", "TTL:", "DUR:", "SES:", "SEQ:", "COST:", "MODEL:", "QUIET:", "TOLD:"];
     match said {
         said if ORACLES.iter().any(|oracle| said.starts_with(oracle)) => said.to_owned(),
         said => format!("ASSERTION: {said}"),

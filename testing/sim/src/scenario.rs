@@ -5,6 +5,7 @@
 
 mod driver;
 mod follow;
+mod hangs;
 mod old_disks;
 mod rare_commands;
 mod stalls;
@@ -31,6 +32,8 @@ pub enum Scenario {
     OldDisks,
     /// Short stalls and slow disks, which must disturb no client.
     Stalls,
+    /// Long hangs of disks and of Raft's thread under large writes, of which clients must be told in time.
+    Hangs,
     /// The replacement of ZooKeeper on its volumes, and the way back.
     Swap,
 }
@@ -46,6 +49,7 @@ impl Scenario {
             Scenario::RareCommands => rare_commands::run(seed),
             Scenario::OldDisks => old_disks::run(seed),
             Scenario::Stalls => stalls::run(seed),
+            Scenario::Hangs => hangs::run(seed),
             Scenario::Swap => swap::run(seed),
         }
     }

@@ -85,7 +85,9 @@ pub struct Process {
     pub clients: Arc<Clients<ProcessRuntime>>,
     witness: Arc<Witness>,
     failed: Arc<AtomicBool>,
+    /// The thread of the clients, and that of Raft.
     pub(crate) time: ProcessTime,
+    raft_time: ProcessTime,
 }
 
 /// The way in which a process ends, and the effect on its data.

@@ -355,7 +355,7 @@ stages! {
     /// slowest seeds and unit tests.
     Processes: Row {
         group: Extended,
-        plain: &["sim::random::no_seed_breaks_the_rules_for_old_disks",
+        plain: &["sim::random::no_seed_breaks_the_rules_for_old_disks", "sim::random::no_seed_leaves_a_client_connected",
             "bin-zke-operator::ensemble::reconcile::tests::leftovers::a_field_that_is_removed",
             "zkd::members::", "zkd::archive::", "zkd::", "cli::", "flood::", "xtask::bench::", "xtask::plain::"],
         work: |run| run.in_groups(PROGRAMS_AT_A_TIME),

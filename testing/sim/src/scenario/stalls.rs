@@ -2,7 +2,7 @@
 //!
 //! The rule QUIET: with default settings, a stall of up to a fifth of the session timeout, and at most 6 s, causes no
 //! disconnect, no failed request and no ended process. While only disks stall, every member also serves and stays ready.
-//! The logs are never purged, so no member needs a snapshot.
+//! The logs are never purged, so no member needs a snapshot, and the writes fill no queue.
 
 use std::time::Duration;
 
@@ -174,7 +174,7 @@ impl Day {
 }
 
 /// Records each change of a member's role or serving state, which explains a failed seed.
-async fn note_changes(world: World) {
+pub(super) async fn note_changes(world: World) {
     let mut before = vec![None; world.machines()];
     loop {
         for member in world.running() {

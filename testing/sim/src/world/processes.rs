@@ -87,6 +87,18 @@ impl World {
         member
     }
 
+    /// Starts a process on a new blank disk, and adds it to the ensemble without a vote. Returns its number.
+    pub async fn start_observer(&self) -> usize {
+        let (member, leader) =
+            (self.start_blank().await, self.member(self.leader().expect("a member leads")));
+        let epoch = leader.take_control().await.expect("this member leads");
+        let (status, id) = (leader.status(), self.member(member).origin().member);
+        let ensemble = status.identity.ensemble.expect("a leader has an ensemble");
+        self.member(member).join(ensemble, id).await.expect("the disk is blank");
+        leader.add_learner(epoch, status.config_index, id, address(member)).await.expect("the voters run");
+        member
+    }
+
     fn add_machine(&self) -> usize {
         let mut machines = self.inner.machines.lock();
         let seed = self.inner.seed ^ (machines.len() as u64 + 1);
@@ -225,15 +237,16 @@ impl World {
             swap: self.inner.machines.lock()[member].swap.take(),
         };
         let time = ProcessTime::default();
-        let ensemble = time.run(Member::start(setup)).await?;
+        let raft_time = time.other_thread();
+        let ensemble = raft_time.run(Member::start(setup)).await?;
         let random = entrance::random(fresh_member_id);
         let clients = Clients::new(ensemble, hub, stats, of_clients, Arc::default(), random);
-        let process = Process { clients, witness, failed: Arc::default(), time: time.clone() };
+        let process = Process { clients, witness, failed: Arc::default(), time: time.clone(), raft_time };
         self.inner.network.listen(
             &address(member).address,
             member,
             process.clients.member.clone(),
-            time.clone(),
+            process.raft_time.clone(),
         );
         self.inner.machines.lock()[member].process = Some(process.clone());
         let clients = process.clients.clone();
@@ -275,6 +288,7 @@ impl World {
         let Some(process) = self.inner.machines.lock()[member].process.take() else { return };
         self.note(format!("member {member} ends: {how:?}"));
         process.time.resume();
+        process.raft_time.unblock();
         if how != End::Stop {
             self.reboot_disk(member, how);
             self.inner.network.unplug(member);

@@ -118,6 +118,13 @@ impl World {
         }
     }
 
+    /// Blocks Raft's thread of a member for this time. The thread of its clients keeps running.
+    pub fn block_raft(&self, member: usize, length: Duration) {
+        let until = SimInstant::now() + length;
+        let process = self.process(member).expect("this member runs");
+        process.raft_time.block_while(Box::new(move || SimInstant::now() < until));
+    }
+
     pub fn cut_off(&self, member: usize) {
         self.note(format!("member {member} is cut off"));
         self.inner.network.cut_off(member);

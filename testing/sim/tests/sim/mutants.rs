@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 44] = [
+const FINDS: [Find; 46] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -112,6 +112,8 @@ const FINDS: [Find; 44] = [
         "SES",
         "stalls::the_clients_of_a_member_that_is_cut_off_can_move_in_time",
     ),
+    find("full-queue-blocks", "QUIET", 6).within(Scenario::Hangs),
+    find("front-waits-for-raft", "TOLD", 13).within(Scenario::Hangs),
     find("uncompared-history", "MODEL", 1).within(Scenario::OldDisks),
     find("ids-alone-compared", "MODEL", 1).within(Scenario::OldDisks),
     find_by_script("unconfirmed-conflict", "MODEL", "old_disks::only_a_quorum_decides_between_two_histories"),
@@ -146,9 +148,25 @@ const FINDS: [Find; 44] = [
 /// The prefixes of findings before the colon: the checks of the checker, and those of the
 /// simulation. START: a member does not start on its disk. TTL: a node is deleted early or never.
 /// ASSERTION: an assertion of a member failed. COST: a request causes more work than its size
-/// allows. MODEL: a member differs from the model of a scenario.
-const ORACLES: [&str; 13] =
-    ["LIN", "SEQ", "ZX", "SES", "WAT", "DUR", "EQ", "LIVE", "START", "TTL", "ASSERTION", "COST", "MODEL"];
+/// allows. MODEL: a member differs from the model of a scenario. QUIET: a client is disturbed without need. TOLD: a session
+/// expires while its client is connected.
+const ORACLES: [&str; 15] = [
+    "LIN",
+    "SEQ",
+    "ZX",
+    "SES",
+    "WAT",
+    "DUR",
+    "EQ",
+    "LIVE",
+    "START",
+    "TTL",
+    "ASSERTION",
+    "COST",
+    "MODEL",
+    "QUIET",
+    "TOLD",
+];
 /// The CPU time of one run, in seconds. A run takes a few seconds, and detects hangs in virtual time itself. This limit is
 /// for runs in which virtual time does not advance.
 const CPU_S_MAX: u32 = 240;
@@ -262,6 +280,7 @@ fn one_seed() {
     let seed = std::env::var("ZKE_SIM_FIRST").map_or(1, |text| text.parse().expect("a number"));
     // The test harness prints the name of the test without a line break.
     println!();
+    zke_consensus::fault::block_threads_with(zke_sim::block_running_thread);
     let find = FINDS.iter().find(|find| zke_tree::fault::is_on(find.mutant));
     let scenario = find.map_or(Scenario::Clients, |find| find.scenario);
     scenario.run(seed).findings.iter().for_each(|finding| println!("{finding}"));

@@ -61,6 +61,11 @@ fn no_seed_disturbs_a_client_during_short_stalls() {
 }
 
 #[test]
+fn no_seed_leaves_a_client_connected_to_a_hanging_member() {
+    run_all(Scenario::Hangs, 12);
+}
+
+#[test]
 fn no_seed_loses_a_write_in_a_swap_or_on_the_way_back() {
     run_all(Scenario::Swap, 6);
 }
