@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::bail;
-use parking_lot::Mutex;
 use zke_admin::roles::Identities;
 use zke_consensus::transport::grpc::{Credentials, PemFiles, Security};
 use zke_consensus::{Configured, InitialServer, PeerNode};
@@ -148,7 +147,12 @@ impl Membership {
                 Err(source) if source.kind() == io::ErrorKind::PermissionDenied => {
                     return Err(TlsError::Read { path: managed.tls.key.clone(), source });
                 }
-                _ => Security::Tls(Arc::new(cached_credentials(managed)?)),
+                _ => {
+                    let credentials = Arc::new(credentials(managed).cached());
+                    reload_regularly(&credentials, Credentials::reload)
+                        .map_err(|error| TlsError::Setup(Box::new(error)))?;
+                    Security::Tls(credentials)
+                }
             },
         })
     }
@@ -166,25 +170,7 @@ fn own_server(my_id: ServerId, servers: &[Server]) -> &Server {
 /// The certificates of a pod, read from their files each time they are needed.
 pub(crate) fn credentials(managed: &Managed) -> Credentials {
     let files = managed.tls.clone();
-    Credentials {
-        identities: Identities::new(&managed.namespace, &managed.ensemble),
-        load: Box::new(move || load(&files)),
-    }
-}
-
-/// Like [`credentials`], for Raft's thread: another thread reads the files. While it cannot, the previous ones are used.
-fn cached_credentials(managed: &Managed) -> Result<Credentials, TlsError> {
-    let Credentials { identities, load } = credentials(managed);
-    let last = Arc::new(Mutex::new(load()));
-    let reload = move |last: &Mutex<io::Result<PemFiles>>| {
-        let (read, mut last) = (load(), last.lock());
-        if read.is_ok() || last.is_err() {
-            *last = read;
-        }
-    };
-    reload_regularly(&last, reload).map_err(|error| TlsError::Setup(Box::new(error)))?;
-    let copy = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
-    Ok(Credentials { identities, load: Box::new(move || last.lock().as_ref().cloned().map_err(copy)) })
+    Credentials::new(Identities::new(&managed.namespace, &managed.ensemble), move || load(&files))
 }
 
 fn load(files: &PeerTls) -> io::Result<PemFiles> {

@@ -160,6 +160,9 @@ impl Service {
         caller: &PeerInfo,
         metadata: &MetadataMap,
     ) -> Result<(FrameStream, impl Future<Output = ()> + Send + use<>), Status> {
+        if let Some(credentials) = &self.credentials {
+            credentials.refresh().await;
+        }
         let name = self.certified_name(caller)?;
         let hello = Hello::decode(hello?).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (near, far) = FrameStream::pair_for(hello.kind);

@@ -321,7 +321,7 @@ async fn open(
 }
 
 fn transport(load: impl Fn() -> io::Result<PemFiles> + Send + Sync + 'static) -> SharedTransport {
-    let credentials = Credentials { identities: Identities::new("apps", "prod"), load: Box::new(load) };
+    let credentials = Credentials::new(Identities::new("apps", "prod"), load);
     SharedTransport(GrpcTransport::new(Security::Tls(Arc::new(credentials))))
 }
 

@@ -5,12 +5,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use zke_admin::roles::Identities;
 use zke_net::certificate::{digest_of_cas, issue_of_pem};
 use zke_net::tls::{self, ClientIdentity, PeerInfo, TlsError};
 
+use crate::runtime::worker::Worker;
+
 /// The time between two checks whether the certificate with which a stream was opened is still accepted.
 const ISSUE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The time for which a new stream waits for the present files. After that, it is checked with the previous ones.
+const REFRESH_DEADLINE: Duration = Duration::from_millis(200);
 
 /// The PEM files of this member.
 #[derive(Clone)]
@@ -33,11 +38,67 @@ pub(super) struct PublicFiles {
 /// The certificates of one member of one ensemble.
 pub struct Credentials {
     pub identities: Identities,
-    /// Returns the current files. For the port of the members, it is called on Raft's thread, and must not use a disk.
-    pub load: Box<dyn Fn() -> io::Result<PemFiles> + Send + Sync>,
+    load: Load,
+    cache: Option<Arc<Cache>>,
+}
+
+type Load = Box<dyn Fn() -> io::Result<PemFiles> + Send + Sync>;
+
+/// The files at their last read.
+struct Cache {
+    /// Locked during a read, so that an earlier one cannot replace the result of a later one.
+    read: Mutex<Load>,
+    last: Mutex<io::Result<PemFiles>>,
+    worker: Worker,
+}
+
+impl Cache {
+    /// Reads the files. While they cannot be read, the previous ones stay in use.
+    fn reload(&self) {
+        let read = self.read.lock();
+        let (files, mut last) = (read(), self.last.lock());
+        if files.is_ok() || last.is_err() {
+            *last = files;
+        }
+    }
+
+    fn get(&self) -> io::Result<PemFiles> {
+        self.last.lock().as_ref().cloned().map_err(|error| io::Error::new(error.kind(), error.to_string()))
+    }
 }
 
 impl Credentials {
+    /// Creates credentials that call `read` for each check.
+    pub fn new(
+        identities: Identities,
+        read: impl Fn() -> io::Result<PemFiles> + Send + Sync + 'static,
+    ) -> Credentials {
+        Credentials { identities, load: Box::new(read), cache: None }
+    }
+
+    /// Makes the checks use the files of the last [reload](Self::reload), because Raft's thread must not wait for a disk.
+    pub fn cached(self) -> Credentials {
+        let last = Mutex::new((self.load)());
+        let cache = Arc::new(Cache { read: Mutex::new(self.load), last, worker: Worker::pool() });
+        Credentials {
+            identities: self.identities,
+            cache: Some(cache.clone()),
+            load: Box::new(move || cache.get()),
+        }
+    }
+
+    /// Reads the files of cached credentials again. Call this regularly, on a thread that may block.
+    pub fn reload(&self) {
+        self.cache.iter().for_each(|cache| cache.reload());
+    }
+
+    /// Like [`Credentials::reload`], on another thread and with a time limit.
+    pub(crate) async fn refresh(&self) {
+        let Some(cache) = &self.cache else { return };
+        let reader = cache.clone();
+        let _ = tokio::time::timeout(REFRESH_DEADLINE, cache.worker.run(move || reader.reload())).await;
+    }
+
     pub(super) fn client(&self) -> io::Result<ClientIdentity> {
         let files = (self.load)()?;
         let identity = ClientIdentity::load(&files.ca, &files.certificate, &files.key);
