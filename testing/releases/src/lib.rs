@@ -18,7 +18,7 @@ use history::Build;
 pub use interface::Interface;
 
 /// All releases, the oldest first.
-pub const RELEASES: [Release; 5] = [
+pub const RELEASES: [Release; 6] = [
     Release {
         commit: "5ac648060a58c0468709cd78251b97beb2b7bcf6",
         version: "0.1.0",
@@ -46,6 +46,12 @@ pub const RELEASES: [Release; 5] = [
     Release {
         commit: "98df408eadf379b21713e71265c540470700d36a",
         version: "0.4.0",
+        apply_level: 8,
+        build: Build::QuickStart,
+    },
+    Release {
+        commit: "265368c5ddf7545ab04d62ed8de67c1b25fbbf17",
+        version: "0.5.0",
         apply_level: 8,
         build: Build::QuickStart,
     },
