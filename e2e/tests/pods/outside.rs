@@ -51,5 +51,15 @@ fn a_client_outside_keeps_its_session_during_an_update() -> Result<()> {
     ensemble.wait_until_ready()?;
     ensure!(uids(&ensemble.pods()?).iter().all(|pod| !pods.contains(pod)), "a member was not restarted");
     assert_eq!(next_write()?, first);
+
+    // A change of the storage needs a new StatefulSet. A certificate that lost an address in between would be a new one.
+    let certificate = || anyhow::Ok(scenario.get("secrets/zk-access")?["data"]["tls.crt"].take());
+    let set = || anyhow::Ok(scenario.json("get statefulset zk")?["metadata"]["uid"].take());
+    let (old_certificate, old_set) = (certificate()?, set()?);
+    let class = &scenario.get("persistentvolumeclaims/data-zk-0")?["spec"]["storageClassName"];
+    ensemble.patch(&json!({"spec": {"storage": {"storageClassName": class}}}))?;
+    wait_for("a new StatefulSet", READY_LIMIT, || Ok((set()? != old_set).then_some(())))?;
+    ensemble.wait_until_ready()?;
+    ensure!(old_certificate.is_string() && certificate()? == old_certificate, "the certificate was replaced");
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Finds the address of the client Service outside the cluster.
 //!
-//! Each change of it means a new certificate, so it survives a failed call and the restart of a member.
+//! Each change of it means a new certificate. A known address is therefore dropped only when all members are seen on
+//! other nodes: it survives a failed call, the restart of a member, a new StatefulSet and hibernation.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +37,7 @@ fn known(ensemble: &Ensemble) -> Option<&ExternalEndpoint> {
     ensemble.status.endpoints.as_ref()?.external.as_ref()
 }
 
-/// Returns the address of each member's node, or `None` for a member without a node.
+/// Returns the address of each member's node, or `None` for a member without a node. Empty without a StatefulSet.
 fn node_addresses(observation: &Observation) -> Vec<Option<String>> {
     let address = |ordinal| observation.pods.get(&ordinal)?.status.as_ref()?.host_ip.clone();
     (0..observation.replicas().unwrap_or(0)).map(address).collect()
@@ -52,7 +53,8 @@ fn endpoint(ensemble: &Ensemble, service: Service, nodes: Vec<Option<String>>) -
             ingress.into_iter().filter_map(|point| point.hostname.or(point.ip)).collect()
         }
         None => {
-            let kept = known(ensemble).filter(|_| nodes.contains(&None)).map(|known| known.hosts.clone());
+            let is_incomplete = nodes.is_empty() || nodes.contains(&None);
+            let kept = known(ensemble).filter(|_| is_incomplete).map(|known| known.hosts.clone());
             nodes.into_iter().flatten().chain(kept.unwrap_or_default()).collect()
         }
     };
@@ -86,6 +88,7 @@ mod tests {
             (json!({"type": "NodePort", "externalHost": "zk.example"}), json!(["a"]), "zk.example:30181"),
             (json!({"type": "NodePort"}), json!(["b", "a", "b"]), "a:30181,b:30181"),
             (json!({"type": "NodePort"}), json!(["a", null]), "a:30181,before:30181"),
+            (json!({"type": "NodePort"}), json!([]), "before:30181"),
         ] {
             let object = json!({
                 "metadata": {}, "spec": {"replicas": 3, "storage": {"size": "1Gi"}, "services": {"client": asked}},
