@@ -1,5 +1,6 @@
 //! Tests the controller for ZookeeperClusters, with the commands of docs/tasks/pravega.md.
 
+mod changes;
 mod solr;
 
 use anyhow::{Context, Result, ensure};
@@ -62,7 +63,10 @@ fn an_ensemble_follows_its_cluster_and_survives_the_loss_of_the_crd() -> Result<
         scenario.apply(&cluster)?;
         let ready = wait_until_ready(scenario, 1)?;
         let ignored = json!(find_condition(&ready, "FieldsIgnored")).to_string();
-        ensure!(ignored.contains("image") && ready["status"]["externalClientEndpoint"] == "N/A", "{ready:#}");
+        ensure!(
+            ignored.contains("storageType") && ready["status"]["externalClientEndpoint"] == "N/A",
+            "{ready:#}"
+        );
         ensure!(ready["status"]["currentVersion"] == "0.2.15", "{ready:#}");
         let ruok = format!(
             "from urllib.request import urlopen; urlopen('http://{NAME}-admin-server:8080/commands/ruok')"

@@ -8,17 +8,15 @@ use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use zke_api::{Bootstrap, ExtraMetadata, ZkEnsemble, ZkEnsembleStatus};
-use zke_plan::OperationKind;
+use zke_api::{Bootstrap, ExtraMetadata, ZkEnsemble};
 
 use crate::model::ensemble::Ensemble;
 use crate::model::names::HTTP_PORT;
 
 /// Label on a ZkEnsemble that follows the ZookeeperCluster of its name.
 pub const SERVES_LABEL: &str = "zkensemble.dev/zookeeper-cluster";
-/// Annotation or label on a ZookeeperCluster; Solr's operator can set only labels. Without it, nothing is deleted with
-/// that object, because uninstalling pravega's chart deletes all of them.
-pub const DELETE_KEY: &str = "zkensemble.dev/delete-with-cluster";
+/// A manager of its own, so that an apply keeps the ensemble's finalizer, and the fields that users have added.
+pub const FIELD_MANAGER: &str = "zke-pravega";
 /// The prefix of the ensemble's claims. Those of the old servers have `data`.
 pub const CLAIM_PREFIX: &str = "zke";
 /// The labels by which users delete the objects of the old servers. The ZkEnsemble and its claims do not get them.
@@ -55,17 +53,23 @@ impl Metadata for ZookeeperCluster {
 }
 
 impl ZookeeperCluster {
-    pub fn asks_for_deletion(&self) -> bool {
-        self.annotations()
-            .get(DELETE_KEY)
-            .or(self.labels().get(DELETE_KEY))
-            .is_some_and(|value| value == "true")
+    pub fn is_ephemeral(&self) -> bool {
+        self.spec["storageType"].as_str().is_some_and(|it| it.eq_ignore_ascii_case("ephemeral"))
     }
 
     /// Whether pravega's operator would delete the data with the cluster.
     pub fn has_disposable_data(&self) -> bool {
-        self.spec["storageType"].as_str().is_some_and(|it| it.eq_ignore_ascii_case("ephemeral"))
-            || self.spec["persistence"]["reclaimPolicy"] == "Delete"
+        self.is_ephemeral() || self.spec["persistence"]["reclaimPolicy"] == "Delete"
+    }
+
+    pub fn condition(&self, type_: &str) -> Option<&Value> {
+        self.status["conditions"].as_array()?.iter().find(|it| it["type"] == type_)
+    }
+
+    /// Whether the condition `FieldsIgnored` has this entry.
+    pub fn lists_as_ignored(&self, entry: &str) -> bool {
+        let listed = self.condition("FieldsIgnored").and_then(|it| it["message"].as_str());
+        listed.is_some_and(|listed| listed.contains(entry))
     }
 
     /// For pravega's operator, 0 means the default.
@@ -85,7 +89,20 @@ impl ZookeeperCluster {
     }
 }
 
-/// Returns only the fields of the ZkEnsemble that follow the cluster.
+/// Whether the ensemble follows its cluster. If not, the user has created it or taken it over.
+pub fn is_served(ensemble: &ZkEnsemble) -> bool {
+    ensemble.labels().contains_key(SERVES_LABEL)
+}
+
+/// Returns what the ZkEnsemble with this spec and its claims inherit.
+pub fn inherited(spec: &Value) -> ExtraMetadata {
+    let mut inherited = ExtraMetadata::inherited_from(spec).untracked();
+    inherited.labels.retain(|key, _| !OLD_SELECTORS.contains(&key.as_str()));
+    inherited
+}
+
+/// Returns only the fields of the ZkEnsemble that follow the cluster, without any deletion. They apply only to the
+/// version that was read, so that an apply never reverts a take-over.
 pub fn ensemble(
     cluster: &ZookeeperCluster,
     mut spec: Value,
@@ -95,30 +112,15 @@ pub fn ensemble(
     if let Some(bootstrap) = bootstrap {
         spec["bootstrap"] = json!(bootstrap);
     }
-    let mut inherited = ExtraMetadata::inherited_from(&spec).untracked();
-    inherited.labels.retain(|key, _| !OLD_SELECTORS.contains(&key.as_str()));
-    let begun = existing.filter(|it| it.status.as_ref().is_some_and(has_begun));
-    let of_claims = begun.map_or(&inherited.labels, |it| &it.spec.storage.claim_metadata.labels);
-    if !of_claims.is_empty() {
-        spec["storage"]["claimMetadata"]["labels"] = json!(of_claims);
-    }
     let mut metadata = ObjectMeta {
         name: cluster.metadata.name.clone(),
         labels: Some([(SERVES_LABEL.to_owned(), "true".to_owned())].into()),
-        owner_references: cluster
-            .owner_ref(&())
-            .filter(|_| cluster.asks_for_deletion())
-            .map(|owner| vec![owner]),
+        uid: existing.and_then(ResourceExt::uid),
+        resource_version: existing.and_then(ResourceExt::resource_version),
         ..ObjectMeta::default()
     };
-    inherited.add_to(&mut metadata);
+    inherited(&spec).add_to(&mut metadata);
     json!({"apiVersion": ZkEnsemble::api_version(&()), "kind": ZkEnsemble::kind(&()), "metadata": metadata, "spec": spec})
-}
-
-/// Whether the API server refuses a change of `storage.claimMetadata`.
-fn has_begun(status: &ZkEnsembleStatus) -> bool {
-    let bootstrap = status.operation.as_ref().filter(|it| it.type_ == OperationKind::Bootstrap.name());
-    status.ensemble_id.is_some() && bootstrap.is_none_or(|it| it.seed_member_id.is_some())
 }
 
 /// Returns pravega's third Service. Every ensemble has the other two.

@@ -12,17 +12,26 @@ use super::objects::{CLAIM_PREFIX, ZookeeperCluster};
 use crate::error::Error;
 use crate::kubernetes::pages;
 
-pub enum Found {
+pub enum Found<'a> {
     /// The kind and the name of an object of the old servers.
     OldServers(String),
-    Ensemble(Box<ZkEnsemble>),
+    Ensemble(&'a ZkEnsemble),
     /// Nothing runs. These are the ordinals of the old claims, if there are any.
     OldClaims(BTreeSet<u64>),
     /// Nothing runs. An earlier move has left claims, and the old servers have run since then.
     OutdatedClaims,
 }
 
-pub async fn read(client: &Client, cluster: &ZookeeperCluster) -> Result<Found, Error> {
+pub async fn ensemble(client: &Client, cluster: &ZookeeperCluster) -> Result<Option<ZkEnsemble>, Error> {
+    let api = Api::<ZkEnsemble>::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
+    api.get_opt(&cluster.name_any()).await.map_err(Error::kubernetes("reading the ZkEnsemble"))
+}
+
+pub async fn read<'a>(
+    client: &Client,
+    cluster: &ZookeeperCluster,
+    ensemble: Option<&'a ZkEnsemble>,
+) -> Result<Found<'a>, Error> {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let set = Api::<StatefulSet>::namespaced(client.clone(), &namespace).get_opt(&name).await;
     if set
@@ -31,9 +40,8 @@ pub async fn read(client: &Client, cluster: &ZookeeperCluster) -> Result<Found, 
     {
         return Ok(Found::OldServers(format!("StatefulSet {name}")));
     }
-    let ensemble = Api::<ZkEnsemble>::namespaced(client.clone(), &namespace).get_opt(&name).await;
-    if let Some(ensemble) = ensemble.map_err(Error::kubernetes("reading the ZkEnsemble"))? {
-        return Ok(Found::Ensemble(Box::new(ensemble)));
+    if let Some(ensemble) = ensemble {
+        return Ok(Found::Ensemble(ensemble));
     }
     let old = ListParams::default().labels(&format!("app={name},kind=ZookeeperMember,!{NAME_LABEL}"));
     let pods = pages::list(&Api::<Pod>::namespaced(client.clone(), &namespace), &old, |_| true).await;

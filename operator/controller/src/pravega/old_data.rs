@@ -1,14 +1,13 @@
 //! Reports that a cluster has the data of a deleted one, where pravega's operator would have started empty.
 
-use k8s_openapi::api::core::v1::{ObjectReference, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
-use kube::runtime::events::{EventType, Recorder};
-use kube::{Api, Client, Resource as _, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use zke_api::{NAME_LABEL, ZkEnsemble};
 
-use super::objects::{DELETE_KEY, SERVES_LABEL, ZookeeperCluster};
+use super::deletion::DELETE_KEY;
+use super::objects::{ZookeeperCluster, is_served};
 use crate::error::Error;
-use crate::kubernetes::events::{event, publish_at};
 use crate::kubernetes::pages;
 
 /// The type of the condition, and the reason of the event.
@@ -20,8 +19,7 @@ pub async fn find(
     cluster: &ZookeeperCluster,
     ensemble: Option<&ZkEnsemble>,
 ) -> Result<Option<String>, Error> {
-    let served = ensemble
-        .filter(|it| it.labels().contains_key(SERVES_LABEL) && it.metadata.deletion_timestamp.is_none());
+    let served = ensemble.filter(|it| is_served(it) && it.metadata.deletion_timestamp.is_none());
     let Some(ensemble) = served.filter(|_| cluster.has_disposable_data()) else { return Ok(None) };
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let selector = format!("{NAME_LABEL}={name}");
@@ -41,23 +39,4 @@ pub async fn find(
              the data is deleted with its cluster"
         )
     }))
-}
-
-/// Publishes the message once for the cluster, and for its owners: the users of a SolrCloud look only at that.
-pub async fn announce(recorder: &Recorder, cluster: &ZookeeperCluster, message: &str) {
-    let mut conditions = cluster.status["conditions"].as_array().into_iter().flatten();
-    if conditions.any(|it| it["type"] == OLD_DATA && it["status"] == "True") {
-        return;
-    }
-    let owners = cluster.owner_references().iter().cloned().map(|owner| ObjectReference {
-        api_version: Some(owner.api_version),
-        kind: Some(owner.kind),
-        name: Some(owner.name),
-        uid: Some(owner.uid),
-        namespace: cluster.namespace(),
-        ..ObjectReference::default()
-    });
-    for object in Vec::from_iter(owners.chain([cluster.object_ref(&())])) {
-        publish_at(recorder, &object, vec![event(EventType::Warning, OLD_DATA, message.to_owned())]).await;
-    }
 }

@@ -22,12 +22,18 @@ pub fn next(
     now: Timestamp,
 ) -> Value {
     let mut status = json!(cluster.status.as_object().cloned().unwrap_or_default());
-    let known = |type_: &str| ensemble?.status.conditions.iter().find(|it| it.type_ == type_);
-    let said = |it: &Condition| (it.reason.clone(), it.message.clone());
-    let stalled = known(condition::STALLED).filter(|it| it.status == "True").map(said);
-    let failure = error.map(|error| (error.reason().to_owned(), error.chain())).or(stalled);
+    let members = |is_ready: bool| -> Vec<_> {
+        let all = ensemble.iter().flat_map(|it| &it.status.members);
+        all.filter(|member| (member.state == MemberState::InSync) == is_ready)
+            .map(|member| &member.name)
+            .collect()
+    };
+    // A hibernated ensemble is Ready without a pod.
+    let pods_are_ready = ensemble.is_some_and(Ensemble::is_ready) && !members(true).is_empty();
+    let failure =
+        error.map(|error| (error.reason().to_owned(), error.chain())).or(ensemble.and_then(stalled));
     let mut conditions = [
-        ("PodsReady", ensemble.is_some_and(Ensemble::is_ready), known(condition::READY).map(said)),
+        ("PodsReady", pods_are_ready, ensemble.and_then(|it| known(it, condition::READY)).map(said)),
         ("Upgrading", ensemble.is_some_and(|it| it.is_in(OperationKind::Update)), None),
         ("Error", failure.is_some(), failure),
         ("FieldsIgnored", !ignored.is_empty(), Some((String::new(), ignored.join(", ")))),
@@ -43,12 +49,6 @@ pub fn next(
     );
     status["conditions"] = json!(conditions);
 
-    let members = |is_ready: bool| -> Vec<_> {
-        let all = ensemble.iter().flat_map(|it| &it.status.members);
-        all.filter(|member| (member.state == MemberState::InSync) == is_ready)
-            .map(|member| &member.name)
-            .collect()
-    };
     status["members"] = json!({"ready": members(true), "unready": members(false)});
     // The hook of pravega's chart waits until this count and the version equal those of the spec.
     status["readyReplicas"] = json!(cluster.replicas().min(members(true).len() as u64));
@@ -65,4 +65,17 @@ pub fn next(
             json!(endpoints.and_then(|it| it.external.as_ref()).map_or("N/A", |it| &it.client));
     }
     status
+}
+
+/// Returns the reason and the message of an ensemble that cannot reach its spec.
+pub fn stalled(ensemble: &Ensemble) -> Option<(String, String)> {
+    known(ensemble, condition::STALLED).filter(|it| it.status == "True").map(said)
+}
+
+fn known<'a>(ensemble: &'a Ensemble, type_: &str) -> Option<&'a Condition> {
+    ensemble.status.conditions.iter().find(|it| it.type_ == type_)
+}
+
+fn said(condition: &Condition) -> (String, String) {
+    (condition.reason.clone(), condition.message.clone())
 }

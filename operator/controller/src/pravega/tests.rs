@@ -1,43 +1,77 @@
 use serde_json::from_value;
 
-use super::objects::DELETE_KEY;
 use super::*;
 
 /// Returns the object that Solr's operator writes.
-fn of_solr() -> ZookeeperCluster {
+pub fn of_solr() -> ZookeeperCluster {
     let mut cluster: ZookeeperCluster =
         crate::tests::from_yaml(include_str!("../../../../e2e/tests/pravega/solr.yaml")).unwrap();
     cluster.metadata.uid = Some("1".to_owned());
     cluster
 }
 
+/// Returns an ensemble with a condition that is true, and with these members in sync.
+pub fn with_condition(type_: &str, members: &[&str]) -> Ensemble {
+    let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(Timestamp::UNIX_EPOCH);
+    let member = |name| json!({"name": name, "role": "Voter", "state": "InSync"});
+    let status = json!({
+        "observedGeneration": 0,
+        "conditions": [zke_api::condition::condition(type_, true, "Why", "", None, now)],
+        "members": Vec::from_iter(members.iter().map(member)),
+    });
+    let spec = json!({"replicas": 1, "storage": {"size": "1Gi"}});
+    Ensemble::resolve(from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap())
+}
+
 fn with(spec: Value) -> translate::Translation {
-    translate::spec(&ZookeeperCluster { spec, ..of_solr() })
+    translate::spec(&ZookeeperCluster { spec, ..of_solr() }, None)
 }
 
 #[test]
-fn nothing_is_deleted_with_a_cluster_unless_it_has_the_annotation_or_the_label() {
-    for (annotation, label, owners, policy) in [
-        (None, None, 0, "Retain"),
-        (Some("false"), Some("true"), 0, "Retain"),
-        (Some("true"), None, 1, "Delete"),
-        (None, Some("true"), 1, "Delete"),
+fn the_defaults_of_pravega_are_not_reported_but_other_values_are() {
+    for (pointer, value, ignored) in [
+        ("/image/pullPolicy", json!("IfNotPresent"), ""),
+        ("/image/pullPolicy", json!("Always"), ""),
+        ("/image/repository", json!("example.com/zookeeper"), "image"),
+        ("/probes/livenessProbe/periodSeconds", json!(20), "probes"),
+        ("/config/autoPurgeSnapRetainCount", json!(5), "the setting autoPurgeSnapRetainCount"),
+        ("/maxUnavailableReplicas", json!(2), "maxUnavailableReplicas"),
     ] {
-        let (mut cluster, entry) = (of_solr(), |value: &str| (DELETE_KEY.to_owned(), value.to_owned()));
-        cluster.annotations_mut().extend(annotation.map(entry));
-        cluster.labels_mut().extend(label.map(entry));
-        let ensemble: ZkEnsemble = from_value(objects::ensemble(
-            &cluster,
-            translate::spec(&cluster).accepted().unwrap(),
-            None,
-            None,
-        ))
-        .unwrap();
-        assert_eq!(ensemble.owner_references().len(), owners);
-        assert_eq!(
-            json!(ensemble.spec.storage.retention),
-            json!({"whenDeleted": policy, "whenScaled": policy})
-        );
+        let mut spec = of_solr().spec;
+        *spec.pointer_mut(pointer).unwrap() = value;
+        assert_eq!(with(spec).ignored.join(", "), ignored);
+    }
+}
+
+#[test]
+fn the_default_sync_limit_is_unset_unless_the_ensemble_has_it() {
+    for (asked, additional, present, expected, is_reported) in [
+        (2, None, None, None, false),
+        (2, None, Some("2"), Some("2"), false),
+        (2, None, Some("5"), None, false),
+        (5, None, Some("2"), Some("5"), false),
+        (2, Some("2"), None, Some("2"), false),
+        (2, Some("7"), None, Some("7"), false),
+        (2, Some("7"), Some("2"), Some("2"), true),
+    ] {
+        let settings = |limit: Option<&str>| limit.map_or(json!({}), |limit| json!({"syncLimit": limit}));
+        let spec =
+            json!({"replicas": 1, "storage": {"size": "1Gi"}, "server": {"extraConfig": settings(present)}});
+        let existing = from_value(json!({"metadata": {}, "spec": spec})).unwrap();
+        let spec = json!({"config": {"syncLimit": asked, "additionalConfig": settings(additional)}});
+        let translation = translate::spec(&ZookeeperCluster { spec, ..of_solr() }, Some(&existing));
+        let spec = translation.accepted().unwrap();
+        let found = (spec["server"]["extraConfig"]["syncLimit"].as_str(), !translation.ignored.is_empty());
+        assert_eq!(found, (expected, is_reported), "{asked} {additional:?} {present:?}");
+    }
+}
+
+#[test]
+fn pods_are_ready_only_with_a_member() {
+    for (members, expected) in [(&["zk-0"][..], "True"), (&[], "False")] {
+        let ensemble = with_condition("Ready", members);
+        let status = status::next(&of_solr(), Some(&ensemble), &[], None, None, Timestamp::UNIX_EPOCH);
+        assert_eq!(status["conditions"][0]["status"], expected);
     }
 }
 
@@ -101,9 +135,9 @@ fn a_setting_that_an_earlier_release_ignored_applies_only_after_it_is_added_agai
     let applied = [true, true, false, true, true].map(|is_set| {
         cluster.status = status::next(&cluster, None, &ignored, None, None, Timestamp::UNIX_EPOCH);
         cluster.spec["config"]["additionalConfig"] = if is_set { json!({KEY: "50"}) } else { json!({}) };
-        let translation = translate::spec(&cluster);
+        let translation = translate::spec(&cluster, None);
         let settings = translation.accepted().unwrap()["server"]["extraConfig"].take();
-        assert_eq!(settings["syncLimit"], "2");
+        assert_eq!(settings["initLimit"], "10");
         ignored = translation.ignored;
         settings[KEY] == "50"
     });
@@ -142,11 +176,7 @@ fn the_ensemble_and_new_claims_get_the_labels_by_which_nothing_is_deleted() {
     let spec = with(json!({"labels": {"team": "search", "argocd.argoproj.io/instance": "shop"}}))
         .accepted()
         .unwrap();
-    let wanted = |existing| objects::ensemble(&of_solr(), spec.clone(), None, existing);
-    assert_eq!(wanted(None)["metadata"]["labels"], json!({"team": "search", SERVES_LABEL: "true"}));
-    assert_eq!(wanted(None)["spec"]["storage"]["claimMetadata"], json!({"labels": {"team": "search"}}));
-
-    let begun: ZkEnsemble =
-        from_value(json!({"metadata": {}, "spec": spec, "status": {"ensembleID": "0a"}})).unwrap();
-    assert_eq!(wanted(Some(&begun))["spec"], spec);
+    let wanted = objects::ensemble(&of_solr(), spec, None, None);
+    assert_eq!(wanted["metadata"]["labels"], json!({"team": "search", SERVES_LABEL: "true"}));
+    assert_eq!(wanted["spec"]["storage"]["claimMetadata"], json!({"labels": {"team": "search"}}));
 }

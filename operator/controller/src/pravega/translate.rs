@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt;
 use serde_json::{Map, Value, json};
-use zke_api::{Bootstrap, Import, ServerClaim, is_reserved_key};
+use zke_api::{Bootstrap, Import, ServerClaim, ZkEnsemble, is_reserved_key};
 use zke_keys::Effect;
 
-use super::objects::{CLAIM_PREFIX, DELETE_KEY, ZookeeperCluster};
+use super::deletion::DELETE_KEY;
+use super::objects::{self, CLAIM_PREFIX, ZookeeperCluster};
+use super::volumes;
 use crate::error::Error;
 use crate::model::ensemble::MEMBERS_MAX;
 
@@ -48,17 +50,22 @@ const OWN_LABELS: [&str; 4] = [
 ];
 /// Keys that earlier releases did not translate. An upgrade of the operator must not restart members to apply them.
 const FORMERLY_IGNORED: [&str; 1] = ["fsync.warningthresholdms"];
+/// pravega's default of `config.syncLimit`. With it, a stall of four seconds disconnects clients.
+const SYNC_LIMIT: &str = "2";
 
 pub struct Translation {
     spec: Value,
     /// The part of the cluster's spec that is not translated yet.
     rest: Value,
     pub ignored: Vec<String>,
+    /// The entries of `ignored` that ask for a change that the ensemble cannot make.
+    pub refused: Vec<String>,
     /// Whether ignoring a setting would admit clients that were refused.
     requires_logins: bool,
 }
 
-pub fn spec(cluster: &ZookeeperCluster) -> Translation {
+/// Translates all but the deletions. `existing` is the ensemble that follows the cluster.
+pub fn spec(cluster: &ZookeeperCluster, existing: Option<&ZkEnsemble>) -> Translation {
     let replicas = (cluster.replicas() | 1).min(MEMBERS_MAX.into());
     let spec = json!({
         "replicas": replicas,
@@ -68,18 +75,28 @@ pub fn spec(cluster: &ZookeeperCluster) -> Translation {
         "auth": {"enforceAcl": false},
         "server": {"extraConfig": {"4lw.commands.whitelist": "cons,envi,conf,crst,srvr,stat,mntr,ruok"}},
     });
-    let mut it =
-        Translation { spec, rest: cluster.spec.clone(), ignored: Vec::new(), requires_logins: false };
+    let mut it = Translation {
+        spec,
+        rest: cluster.spec.clone(),
+        ignored: Vec::new(),
+        refused: Vec::new(),
+        requires_logins: false,
+    };
+    it.drop_defaults();
     it.take("/replicas");
     if replicas != cluster.replicas() {
         it.ignored.push(format!("replicas (the ensemble has {replicas})"));
     }
-    it.retention(cluster);
+    it.storage_type(cluster);
     SAME.into_iter().for_each(|(from, to)| it.copy(from, to));
     it.labels(cluster);
     it.pod();
-    it.settings();
+    it.settings(existing);
     it.keep_ignoring(cluster);
+    if let Some(ensemble) = existing {
+        it.refused = volumes::keep(&mut it.spec["storage"], cluster, ensemble);
+        it.ignored.extend(it.refused.clone());
+    }
     report(&it.rest, "", &mut it.ignored);
     it
 }
@@ -120,24 +137,40 @@ impl Translation {
         Ok(self.spec.clone())
     }
 
-    fn retention(&mut self, cluster: &ZookeeperCluster) {
-        let is_ephemeral = text(&self.take("/storageType")).eq_ignore_ascii_case("ephemeral");
-        if is_ephemeral {
+    /// Removes the defaults that have no effect here. Solr's operator writes them into every cluster.
+    fn drop_defaults(&mut self) {
+        let probe = json!({
+            "initialDelaySeconds": 10, "periodSeconds": 10, "failureThreshold": 3, "successThreshold": 1, "timeoutSeconds": 10,
+        });
+        let image =
+            |policy| json!({"repository": "pravega/zookeeper", "tag": "0.2.15", "pullPolicy": policy});
+        for (field, default) in [
+            ("/image", image("Always")),
+            // The default of Solr's operator.
+            ("/image", image("IfNotPresent")),
+            ("/probes", json!({"readinessProbe": probe, "livenessProbe": probe})),
+            ("/config/preAllocSize", json!(65_536)),
+            ("/config/commitLogCount", json!(500)),
+            ("/config/autoPurgeSnapRetainCount", json!(3)),
+            ("/config/autoPurgePurgeInterval", json!(1)),
+            ("/pod/serviceAccountName", json!("default")),
+            ("/maxUnavailableReplicas", json!(1)),
+        ] {
+            if self.rest.pointer(field).is_some_and(|value| is_default(value, &default)) {
+                self.take(field);
+            }
+        }
+    }
+
+    fn storage_type(&mut self, cluster: &ZookeeperCluster) {
+        if cluster.is_ephemeral() {
             self.set("/storage/size", json!("4Gi"));
         }
+        self.take("/storageType");
+        self.take("/persistence/reclaimPolicy");
         // pravega's operator does not use these either.
-        self.take(if is_ephemeral { "/persistence" } else { "/ephemeral" });
+        self.take(if cluster.is_ephemeral() { "/persistence" } else { "/ephemeral" });
         self.take("/persistence/spec/accessModes");
-        if self.take("/persistence/reclaimPolicy") != "Delete" && !is_ephemeral {
-            return;
-        }
-        if cluster.asks_for_deletion() {
-            self.set("/storage/retention", json!({"whenDeleted": "Delete", "whenScaled": "Delete"}));
-        } else {
-            let field = if is_ephemeral { "storageType" } else { "persistence.reclaimPolicy" };
-            self.ignored
-                .push(format!("{field} (claims are kept without the label or annotation {DELETE_KEY})"));
-        }
     }
 
     fn labels(&mut self, cluster: &ZookeeperCluster) {
@@ -161,6 +194,10 @@ impl Translation {
             self.set(to, json!(labels));
         }
         self.set("/podTemplate/metadata/labels/kind", json!("ZookeeperMember"));
+        let of_claims = objects::inherited(&self.spec).labels;
+        if !of_claims.is_empty() {
+            self.set("/storage/claimMetadata/labels", json!(of_claims));
+        }
     }
 
     fn pod(&mut self) {
@@ -180,17 +217,10 @@ impl Translation {
                 self.ignored.push(format!("the pods' port {name}"));
             }
         }
-        for (field, default) in
-            [("/pod/serviceAccountName", json!("default")), ("/maxUnavailableReplicas", json!(1))]
-        {
-            if self.rest.pointer(field) == Some(&default) {
-                self.take(field);
-            }
-        }
     }
 
     /// Later settings win, as in ZooKeeper: options of the JVM, `additionalConfig`, the other fields of `config`.
-    fn settings(&mut self) {
+    fn settings(&mut self, existing: Option<&ZkEnsemble>) {
         for variable in self.take("/pod/env").as_array().into_iter().flatten() {
             let name = text(&variable["name"]);
             let Some(options) =
@@ -207,8 +237,25 @@ impl Translation {
         for (key, value) in self.take_fields("/config/additionalConfig") {
             self.setting(&key, &text(&value));
         }
+        self.sync_limit(existing);
         for (key, value) in self.take_fields("/config").into_iter().filter(|(_, value)| !is_unset(value)) {
             self.setting(&key, &text(&value));
+        }
+    }
+
+    /// Treats pravega's default as unset. An ensemble that has it keeps it, because a change restarts the members.
+    fn sync_limit(&mut self, existing: Option<&ZkEnsemble>) {
+        if text(&self.rest["config"]["syncLimit"]) != SYNC_LIMIT {
+            return;
+        }
+        let present = existing.and_then(|it| it.spec.server.extra_config.get("syncLimit"));
+        if present.is_none_or(|present| present != SYNC_LIMIT) {
+            self.take("/config/syncLimit");
+        } else if self.spec["server"]["extraConfig"].get("syncLimit").is_some_and(|other| other != SYNC_LIMIT)
+        {
+            self.ignored.push(format!(
+                "the setting syncLimit (it stays {SYNC_LIMIT} until config.syncLimit changes)"
+            ));
         }
     }
 
@@ -225,12 +272,10 @@ impl Translation {
 
     /// Removes the settings of [`FORMERLY_IGNORED`] that the status still lists as ignored.
     fn keep_ignoring(&mut self, cluster: &ZookeeperCluster) {
-        let mut conditions = cluster.status["conditions"].as_array().into_iter().flatten();
-        let Some(listed) = conditions.find(|it| it["type"] == "FieldsIgnored") else { return };
         let Some(settings) = self.spec["server"]["extraConfig"].as_object_mut() else { return };
         for key in FORMERLY_IGNORED {
             let entry = format!("the setting {key}");
-            if text(&listed["message"]).contains(&entry) && settings.remove(key).is_some() {
+            if cluster.lists_as_ignored(&entry) && settings.remove(key).is_some() {
                 self.ignored
                     .push(format!("{entry} (to apply it with a restart: remove it and add it again)"));
             }
@@ -264,6 +309,14 @@ fn is_unset(value: &Value) -> bool {
         Value::Object(fields) => fields.is_empty(),
         Value::Array(items) => items.is_empty(),
         _ => value.is_null() || *value == false || *value == 0 || *value == "",
+    }
+}
+
+/// Whether each field of the value is unset or has its default.
+fn is_default(value: &Value, default: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.iter().all(|(name, value)| is_default(value, &default[name])),
+        _ => is_unset(value) || value == default,
     }
 }
 
