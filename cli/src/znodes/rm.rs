@@ -12,6 +12,7 @@ use serde::Serialize;
 use zke_wire::ErrorCode;
 use zke_wire::path::parent;
 
+use self::children::Selection;
 use super::changes::trial::{refusal, rolled_back};
 use super::changes::{Action, Change, Run};
 use super::walk::{VisitedNode, expect_visible, walk};
@@ -25,6 +26,9 @@ use crate::reach::session::{Session, refused};
 
 /// The number of paths of each list in the text. JSON has all.
 const SHOWN_MAX: usize = 20;
+const UNPROVEN_ADVICE: &str = "In an unproven subtree, children were created or deleted at an unknown time, as in a lock or a \
+    queue that is in use. If you know that it is unused, delete it with zke rm -r PATH. Or create any znode beside it, and repeat \
+    this command when that znode is old enough.";
 
 #[derive(Args)]
 pub struct Rm {
@@ -37,7 +41,7 @@ pub struct Rm {
     /// Keep the znode, and delete its children. A child stays with its subtree if that has an ephemeral node
     #[arg(long, requires = "recursive")]
     children: bool,
-    /// Like --children, and a child also stays if a node in its subtree was created or written within this time, such as 7d
+    /// Like --children, and a child also stays unless it is certain that no node in its subtree was created, written or deleted within this time, such as 7d
     #[arg(long, value_name = "AGE", value_parser = duration, requires = "recursive")]
     older_than: Option<Duration>,
     /// Succeed if the znode does not exist
@@ -61,6 +65,10 @@ struct Outcome {
     children: Vec<String>,
     /// The number of children that stay on purpose.
     spared: usize,
+    /// The number of spared children whose subtrees have only old nodes, but may have had others within the age.
+    unproven: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unproven_children: Vec<String>,
     /// The znodes that stay, with their ancestors, because clients have changed them meanwhile.
     left: Vec<String>,
 }
@@ -85,13 +93,17 @@ impl Rm {
         };
         let outcome = Outcome { dry_run: self.dry_run, ..in_session(target, delete).await? };
         format.print(&outcome, || self.text(&outcome))?;
+        if outcome.unproven > 0 {
+            output::note(UNPROVEN_ADVICE);
+        }
         let Some(first) = outcome.left.first() else { return Ok(()) };
         Err(Exit::Conflict.because(format!(
             "cannot delete {first}, because a client still uses it: stop that client, and repeat the command (NotEmpty)"
         )))
     }
 
-    fn text(&self, Outcome { deleted, children, spared, left, .. }: &Outcome) -> String {
+    fn text(&self, outcome: &Outcome) -> String {
+        let Outcome { deleted, children, spared, unproven, unproven_children, left, .. } = outcome;
         let list = |label: &str, paths: &[String]| -> String {
             let more = (paths.len() > SHOWN_MAX).then(|| format!("{} more", paths.len() - SHOWN_MAX));
             paths
@@ -105,14 +117,17 @@ impl Rm {
             if self.dry_run { "would delete" } else { "deleted" },
             if self.older_than.is_some() { "newer or ephemeral" } else { "ephemeral" },
         );
-        let spared = match spared {
+        let stay = |count: usize, why: &str| match count {
             0 => String::new(),
-            _ => format!("; spared {} with {kinds} nodes", counted(spared, "subtree")),
+            _ => format!("; spared {} {why}", counted(count, "subtree")),
         };
         format!(
-            "{}{verb} {}{spared}\n{}",
+            "{}{verb} {}{}{}\n{}{}",
             list(verb, children),
             counted(deleted, "znode"),
+            stay(spared - unproven, &format!("with {kinds} nodes")),
+            stay(*unproven, "of unproven age"),
+            list("unproven", unproven_children),
             list("left", left)
         )
     }
@@ -127,9 +142,7 @@ impl Rm {
         if self.children || self.older_than.is_some() {
             let until_ms =
                 |age: Duration| begun_ms.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));
-            return self
-                .delete_children(target, session, &found, self.older_than.map_or(i64::MAX, until_ms))
-                .await;
+            return self.delete_children(target, session, &found, self.older_than.map(until_ms)).await;
         }
         let left = Run::dry_if(self.dry_run).make(target, session, deletes(found.iter())).await?;
         let ancestors: BTreeSet<_> = left.iter().filter_map(|path| parent(path)).collect();
@@ -143,11 +156,12 @@ impl Rm {
         target: &Target<'_>,
         session: &mut Session,
         found: &[VisitedNode],
-        until_ms: i64,
+        until_ms: Option<i64>,
     ) -> Result<Outcome> {
-        let (chosen, spared) = children::select(found, until_ms);
-        let (nodes, outcome) =
-            (chosen.iter().copied().flatten(), Outcome { spared: spared.len(), ..Outcome::default() });
+        let Selection { chosen, in_use, unproven } = children::select(found, until_ms);
+        let (nodes, spared) = (chosen.iter().copied().flatten(), in_use.len() + unproven.len());
+        let unproven_children = unproven.iter().map(|subtree| subtree[0].path.clone()).collect();
+        let outcome = Outcome { spared, unproven: unproven.len(), unproven_children, ..Outcome::default() };
         Run::Dry.make(target, session, deletes(nodes.clone())).await?;
         if self.dry_run {
             let children = chosen.iter().map(|subtree| subtree[0].path.clone()).collect();
@@ -156,7 +170,7 @@ impl Rm {
         let done =
             children::delete_unchanged(session, &chosen).await.context("the change may be incomplete")?;
         Ok(match self.older_than {
-            Some(_) => Outcome { deleted: done.nodes, spared: spared.len() + done.changed.len(), ..outcome },
+            Some(_) => Outcome { deleted: done.nodes, spared: spared + done.changed.len(), ..outcome },
             None => Outcome { deleted: done.nodes, left: done.changed, ..outcome },
         })
     }

@@ -156,3 +156,18 @@ fn a_recursive_delete_continues_past_a_queue_that_is_refilled() -> Result<()> {
     ensure!(shell.run("zke ls /app")?.trim() == "queue");
     Ok(())
 }
+
+#[test]
+fn a_clean_up_spares_a_lock_that_is_free_at_the_moment() -> Result<()> {
+    let (servers, shell) = single_server("")?;
+    let (mut client, _) = Raw::connect(servers[0].address);
+    for path in ["/app", "/app/lock", "/app/unused", "/app/lock/turn"] {
+        ensure!(client.call(raw::create(path, "", 0)).is_ok());
+    }
+    ensure!(client.call(raw::delete("/app/lock/turn")).is_ok());
+    let clean = "sleep 0.01; zke rm -r /app --older-than 1ms";
+    let said = ["deleted 1 znode; spared 1 subtree of unproven age", "unproven /app/lock", "zke rm -r PATH"];
+    ensure!(!shell.expect(clean, &said)?.contains("[exit"));
+    ensure!(shell.json("zke rm -r /app --older-than 1ms")?["unproven"] == 1);
+    shell.expect(&format!("zke create /app/mark; {clean}"), &["deleted 2 znodes\n"]).map(drop)
+}

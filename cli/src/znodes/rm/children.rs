@@ -4,7 +4,7 @@
 //! multi is deleted atomically.
 
 use anyhow::Result;
-use zke_wire::{ErrorCode, Request, Response};
+use zke_wire::{ErrorCode, Request, Response, Stat};
 
 use crate::output;
 use crate::reach::session::{BATCH, Session, refused};
@@ -27,15 +27,37 @@ pub struct Deleted {
     pub changed: Vec<String>,
 }
 
-/// Divides the result of a walk into the subtrees to delete, and those with a node that is ephemeral or was written
-/// after `until_ms`.
-pub fn select(found: &[VisitedNode], until_ms: i64) -> (Vec<Subtree<'_>>, Vec<Subtree<'_>>) {
-    let is_old = |node: &VisitedNode| {
-        node.stat
-            .is_some_and(|stat| stat.ephemeral_owner == 0 && stat.mtime_ms.max(stat.ctime_ms) <= until_ms)
-    };
-    let subtrees = found.chunk_by(|_, next| next.depth > 1).skip(1);
-    subtrees.partition(|subtree| subtree.iter().all(is_old))
+/// The subtrees of a walk, by what happens to them.
+#[derive(Default)]
+pub struct Selection<'a> {
+    pub chosen: Vec<Subtree<'a>>,
+    /// Those with a node that is ephemeral, or was written after the limit.
+    pub in_use: Vec<Subtree<'a>>,
+    /// Those with only old nodes, in which a child may have been created or deleted after the limit.
+    pub unproven: Vec<Subtree<'a>>,
+}
+
+/// Chooses the subtrees that have no ephemeral node, and are known not to have changed after `until_ms`.
+///
+/// A node records the last change of its children only as a zxid, the `pzxid`. That change is old if any listed node
+/// shows an old time for the same or a later zxid.
+pub fn select(found: &[VisitedNode], until_ms: Option<i64>) -> Selection<'_> {
+    let is_old = |time_ms: i64| until_ms.is_none_or(|until_ms| time_ms <= until_ms);
+    let stats = found.iter().filter_map(|node| node.stat);
+    let dated = stats.flat_map(|stat| [(stat.czxid, stat.ctime_ms), (stat.mzxid, stat.mtime_ms)]);
+    let last_old = dated.filter(|(_, time_ms)| is_old(*time_ms)).map(|(zxid, _)| zxid).max();
+    let mut selection = Selection::default();
+    for subtree in found.chunk_by(|_, next| next.depth > 1).skip(1) {
+        let all = |holds: &dyn Fn(Stat) -> bool| subtree.iter().all(|node| node.stat.is_some_and(holds));
+        if !all(&|stat| stat.ephemeral_owner == 0 && is_old(stat.mtime_ms.max(stat.ctime_ms))) {
+            selection.in_use.push(subtree);
+        } else if until_ms.is_some() && !all(&|stat| Some(stat.pzxid) <= last_old) {
+            selection.unproven.push(subtree);
+        } else {
+            selection.chosen.push(subtree);
+        }
+    }
+    selection
 }
 
 pub async fn delete_unchanged(session: &mut Session, subtrees: &[Subtree<'_>]) -> Result<Deleted> {
@@ -116,7 +138,7 @@ fn runs<T>(mut items: &[T], max: usize, size: impl Fn(&T) -> usize) -> Vec<&[T]>
 
 #[cfg(test)]
 mod tests {
-    use zke_wire::Stat;
+    use zke_wire::Zxid;
 
     use super::*;
 
@@ -139,10 +161,46 @@ mod tests {
         });
         let chosen = |until_ms| {
             Vec::from_iter(
-                select(&found, until_ms).0.into_iter().map(|all| (all[0].path.as_str(), all.len())),
+                select(&found, until_ms).chosen.into_iter().map(|all| (all[0].path.as_str(), all.len())),
             )
         };
-        assert_eq!(chosen(5), [("/q/b", 2)]);
-        assert_eq!(chosen(i64::MAX), [("/q/a", 3), ("/q/b", 2)]);
+        assert_eq!(chosen(Some(5)), [("/q/b", 2)]);
+        assert_eq!(chosen(None), [("/q/a", 3), ("/q/b", 2)]);
+    }
+
+    #[test]
+    fn a_change_of_children_is_old_only_if_a_listed_node_proves_it() {
+        // Each change has its zxid as its time. The numbers are czxid, mzxid and pzxid.
+        let nodes = [
+            ("/q", 1, 1, 99),
+            ("/q/deep", 2, 2, 3),
+            ("/q/deep/lock", 3, 3, 90),
+            ("/q/emptied", 4, 4, 15),
+            ("/q/leaf", 5, 5, 5),
+            ("/q/rewritten", 20, 70, 20),
+            ("/q/written", 6, 30, 30),
+        ];
+        let found = nodes.map(|(path, created, written, children)| VisitedNode {
+            path: path.to_owned(),
+            depth: path.matches('/').count() - 1,
+            stat: Some(Stat {
+                czxid: Zxid(created),
+                ctime_ms: created,
+                mzxid: Zxid(written),
+                mtime_ms: written,
+                pzxid: Zxid(children),
+                ..Stat::default()
+            }),
+        });
+        let names = |all: Vec<Subtree<'_>>| Vec::from_iter(all.iter().map(|one| &one[0].path[3..])).join(" ");
+        for (until_ms, expected) in [
+            (Some(19), ["leaf", "deep emptied"]),
+            (Some(20), ["emptied leaf", "deep"]),
+            (Some(95), ["emptied leaf rewritten written", "deep"]),
+            (None, ["deep emptied leaf rewritten written", ""]),
+        ] {
+            let Selection { chosen, unproven, .. } = select(&found, until_ms);
+            assert_eq!([chosen, unproven].map(names), expected, "{until_ms:?}");
+        }
     }
 }
