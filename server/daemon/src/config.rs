@@ -19,6 +19,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::env;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 pub use arguments::Arguments;
@@ -156,4 +157,14 @@ fn read_text(path: &Path) -> Result<String, ConfigError> {
 pub fn read_myid(data_dir: &Path) -> Result<String, ConfigError> {
     let path = data_dir.join("myid");
     text_file::read(&path, NotUtf8::Latin1).map_err(|source| ConfigError::ReadMyId { path, source })
+}
+
+/// Like [`read_myid`]. Only a file that does not exist is replaced by `default`.
+pub fn read_myid_or(data_dir: &Path, default: Option<&str>) -> Result<String, ConfigError> {
+    match (read_myid(data_dir), default) {
+        (Err(ConfigError::ReadMyId { source, .. }), Some(id)) if source.kind() == ErrorKind::NotFound => {
+            Ok(id.to_owned())
+        }
+        (read, _) => read,
+    }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod chart_volume;
 pub(crate) mod conversion;
+pub mod directories;
 pub mod export;
 pub mod import;
 pub mod keeper_node;

@@ -31,10 +31,8 @@ use crate::chart;
 use crate::config::{Config, Ensemble, Loaded};
 use crate::daemon::{Daemon, briefing, history_note};
 use crate::existing_data::neighbours::Neighbours;
-use crate::existing_data::old_data::OldData;
 use crate::existing_data::recovery::finish_recovery;
-use crate::existing_data::{chart_volume, conversion, keeper_node, old_data, swap};
-use crate::files::writable::expect_writable;
+use crate::existing_data::{conversion, directories, keeper_node, old_data, swap};
 use crate::follow;
 use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
 use crate::monitoring::http::HttpPort;
@@ -131,7 +129,7 @@ async fn serve(
     // Load these files before the disk is changed, because an error in them needs a manual fix.
     let access =
         Access::load(&config.security).context("cannot read the certificates and users of clients")?;
-    check_directories(&config).context("cannot start this server")?;
+    directories::check(&config).context("cannot start this server")?;
     let members = Membership::of(&config);
     let security = members.security().context("cannot use TLS between the servers")?;
     // A socket belongs to the runtime that binds it. Heartbeats must not wait for the runtime of the clients, nor stop
@@ -343,27 +341,6 @@ async fn serve_corrupt(
         served = administration => served.map(|()| StopReason::Stopped),
         Some(reset) = requested_resets.recv() => Ok(reset.record(disk).map(|()| StopReason::Restart)?),
     }
-}
-
-/// Checks the directories before anything is written to them.
-fn check_directories(config: &Config) -> anyhow::Result<()> {
-    let Config { data_dir, log_dir, .. } = config;
-    if config.is_in_chart {
-        chart_volume::refuse_in_chart(data_dir, config.replaces_zookeeper)?;
-    } else if matches!(config.ensemble, Ensemble::Managed(_)) {
-        chart_volume::refuse_under_operator(data_dir)?;
-    }
-    if config.replaces_zookeeper {
-        swap::expect_permissions(config)?;
-        return Ok(old_data::refuse_unfinished(data_dir, log_dir)?);
-    }
-    let earlier = old_data::refuse(data_dir, log_dir)
-        .and_then(|()| old_data::refuse_other_images(data_dir, &config.dirs_of_other_images));
-    // ZooKeeper's data usually belongs to another user, and needs an import, not a new owner.
-    if matches!(earlier, Ok(()) | Err(OldData::Unreadable { .. })) {
-        [data_dir, log_dir].into_iter().try_for_each(|dir| expect_writable(dir))?;
-    }
-    Ok(earlier?)
 }
 
 fn open_disks(config: &Config) -> anyhow::Result<(RealDisk, RealDisk)> {

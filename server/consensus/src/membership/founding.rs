@@ -249,8 +249,10 @@ pub(crate) fn conversion_obstacle(
     let others = || answers.iter().flatten().filter(|answer| answer.disk.name != me);
     if let Some(other) = others().find(|answer| answer.disk.ensemble.is_some()) {
         return Some(format!(
-            "{} has data too, or belongs to an ensemble. To keep the data of {me}, stop the other servers, move \
-             their data away, and start them. To keep their data, do that with {me}",
+            "{} has data too, or belongs to an ensemble, and trees are not merged. Nothing was changed. To keep the \
+             data of {me}, stop the other servers, move their data away, and start them. To keep their data, do that \
+             with {me}. To compare or copy znodes first, start each server without the list of servers, and use \
+             `zke export`: see docs/tasks/change-servers.md",
             other.disk.name
         ));
     }

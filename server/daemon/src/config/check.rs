@@ -31,6 +31,8 @@ pub struct Report {
     findings: Vec<String>,
     /// The configuration, unless it is refused.
     pub config: Option<Config>,
+    /// The number that a start gives a server without a file `myid`. `None` if it needs that file.
+    pub default_id: Option<String>,
     /// Whether a server would start from the file.
     pub starts: bool,
     /// What was checked, for the last line.
@@ -138,8 +140,14 @@ pub fn check(
         let setting = secrecy::shown(&property.key, &property.value);
         Line { place: format!("{}:{}", file.display(), property.line), setting, verdict }
     });
-    let mut report =
-        Report { lines: lines.collect(), findings: Vec::new(), config, starts, subject: "this file" };
+    let mut report = Report {
+        lines: lines.collect(),
+        findings: Vec::new(),
+        config,
+        default_id: None,
+        starts,
+        subject: "this file",
+    };
     // The lines above explain most settings of the files.
     let is_unexplained = |origin: &Origin, text: &str| {
         starts && (!matches!(origin, Origin::Line { .. }) || text.contains(NOT_A_DIGEST))
@@ -154,11 +162,13 @@ pub fn check(
 /// Checks the variables of the image, as a start without `--config` reads them. Returns `None` if none is set.
 pub fn check_image(properties: &[(String, String)], variables: &BTreeMap<String, String>) -> Option<Report> {
     let mut settings = new_settings(properties);
-    let read = Variables::of(variables.clone().into_iter())?.config(&mut settings);
+    let variables = Variables::of(variables.clone().into_iter())?;
+    let read = variables.config(&mut settings);
     let mut report = Report {
         lines: Vec::new(),
         findings: Vec::new(),
         config: None,
+        default_id: Some(variables.default_id().to_owned()),
         starts: true,
         subject: "these variables",
     };

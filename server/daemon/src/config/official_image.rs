@@ -10,9 +10,10 @@ use std::path::Path;
 use super::image_volumes::{self, DATA_VOLUME, LOG_VOLUME, OTHER_IMAGES, log_is_in};
 use super::other_images::{self, CONFLUENT_SERVERS, KAFKA_OPTS, OtherImages, SERVER_IDS};
 use super::secrecy::KeyFilter;
-use super::settings::{Origin, Settings};
+use super::server_lists::{self, List};
+use super::settings::{Origin, Setting, Settings};
 use super::zoo_cfg::{self, Trusted};
-use super::{Config, ConfigError, read_dynamic_file, read_myid, read_text, server_lists, start_scripts};
+use super::{Config, ConfigError, read_dynamic_file, read_myid_or, read_text, start_scripts};
 
 /// Each variable with its key, and with the image's default if it differs from that of zkd.
 const KEYS: [(&str, &str, Option<&str>); 11] = [
@@ -67,7 +68,7 @@ impl Variables {
         let file = Path::new(self.get("ZOO_CONF_DIR").unwrap_or("/conf")).join("zoo.cfg");
         let has_file = match read_text(&file) {
             Err(ConfigError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {
-                self.add_to(settings);
+                self.add_to(settings)?;
                 false
             }
             text => text.map(|text| settings.add_file(&file, &text)).map(|()| true)?,
@@ -97,30 +98,48 @@ impl Variables {
         let wants_sasl =
             settings.peek("quorum.auth.enableSasl").is_some_and(|asked| asked.eq_ignore_ascii_case("true"));
         let trusted = if wants_sasl { Trusted::Loopback } else { Trusted::PrivateNetworks };
-        let config = zoo_cfg::config(settings, &file, None, trusted, |data_dir| match read_myid(data_dir) {
-            Err(ConfigError::ReadMyId { source, .. }) if source.kind() == ErrorKind::NotFound => {
-                let mut names = ["ZOO_MY_ID"].into_iter().chain(SERVER_IDS);
-                Ok(names.find_map(|name| self.get(name)).unwrap_or("1").to_owned())
-            }
-            read => read,
-        })?;
+        let myid = |data_dir: &Path| read_myid_or(data_dir, Some(self.default_id()));
+        let config = zoo_cfg::config(settings, &file, None, trusted, myid)?;
         let resolve = |(data, log)| (config.data_dir.join(data), config.data_dir.join(log));
         Ok(Config { dirs_of_other_images: OTHER_IMAGES.map(resolve).into(), ..config })
     }
 
+    /// The number of this server if it has no file `myid`.
+    pub fn default_id(&self) -> &str {
+        ["ZOO_MY_ID"].into_iter().chain(SERVER_IDS).find_map(|name| self.get(name)).unwrap_or("1")
+    }
+
     /// Adds the settings that the image would write into `zoo.cfg`, without its defaults.
-    fn add_to(&self, settings: &mut Settings) {
+    fn add_to(&self, settings: &mut Settings) -> Result<(), ConfigError> {
         for (name, key, _) in KEYS {
             if let Some(value) = self.get(name) {
                 settings.add_line(name, &format!("{key}={value}"));
             }
         }
-        let list = if self.get("ZOO_SERVERS").is_some() { "ZOO_SERVERS" } else { CONFLUENT_SERVERS };
-        match self.get(list).and_then(server_lists::lines) {
-            Some(lines) => settings.add_lines(list, lines.iter().map(String::as_str)),
-            None => settings.add_lines("ZOO_SERVERS", self.words("ZOO_SERVERS")),
-        }
+        self.add_servers(settings)?;
         settings.add_lines("ZOO_CFG_EXTRA", self.words("ZOO_CFG_EXTRA"));
+        Ok(())
+    }
+
+    fn add_servers(&self, settings: &mut Settings) -> Result<(), ConfigError> {
+        let origin = |name: &str| Origin::Variable { name: name.to_owned() };
+        let name = if self.get("ZOO_SERVERS").is_some() { "ZOO_SERVERS" } else { CONFLUENT_SERVERS };
+        if self.get(CONFLUENT_SERVERS).is_some_and(|list| Some(list) != self.get(name)) {
+            settings.add_warning(&origin(CONFLUENT_SERVERS), "it has no effect: ZOO_SERVERS is set");
+        }
+        let value = Vec::from_iter(self.words(name)).join(" ");
+        let list = Setting { key: name.to_owned(), value, origin: origin(name) };
+        match server_lists::read(&list.value).map_err(|problem| list.refused(problem))? {
+            // A single server runs alone. Only the official variable can give it a line, and with that a port.
+            List::One => settings.add_lines("ZOO_SERVERS", self.words("ZOO_SERVERS")),
+            List::Several { settings: others, .. } if name == CONFLUENT_SERVERS && !others.is_empty() => {
+                return Err(list.refused("it may list only servers: write other settings into ZOO_CFG_EXTRA"));
+            }
+            List::Several { servers, settings: others } => {
+                settings.add_lines(name, servers.iter().map(String::as_str).chain(others));
+            }
+        }
+        Ok(())
     }
 
     fn add_port(&self, settings: &mut Settings) {
@@ -292,7 +311,13 @@ mod tests {
 
     #[test]
     fn a_list_of_hosts_describes_one_ensemble() {
-        for list in ["a:2888:3888,b:2888:3888", "a:2888:3888::1 b:2888:3888::2", "a:2888:3888;b:2888:3888"] {
+        for list in [
+            "a:2888:3888,b:2888:3888",
+            "a:2888:3888::1 b:2888:3888::2",
+            "a:2888:3888;b:2888:3888",
+            "server.1=a:2888:3888 server.2=b:2888:3888",
+            "server.1=a:2888:3888;2181,server.2=b:2888:3888;2181",
+        ] {
             for name in ["ZOO_SERVERS", "ZOOKEEPER_SERVERS"] {
                 let (config, warnings) = load(&[&format!("{name}={list}"), "ZOO_SERVER_ID=2"], &[]).unwrap();
                 let Ensemble::ZooCfg { my_id, servers, .. } = config.ensemble else {
@@ -306,6 +331,25 @@ mod tests {
             load(&[SERVERS, &format!("ZOOKEEPER_SERVERS={list}")], &[]).unwrap();
         }
         load(&["ZOO_SERVERS=server.1=a:2888:3888;0.0.0.0:2181"], &[]).unwrap();
+    }
+
+    #[test]
+    fn only_a_list_with_one_entry_starts_a_standalone_server() {
+        let is_alone = |variables: &[&str]| load(variables, &[]).unwrap().0.ensemble == Ensemble::Standalone;
+        for name in ["ZOO_SERVERS", "ZOOKEEPER_SERVERS"] {
+            for list in ["a", "a:2888:3888", "server.1=a:2888:3888"] {
+                assert!(is_alone(&[&format!("{name}={list}")]), "{name}={list}");
+            }
+            for list in ["a,b", "a:2888:3888;b", "a b ssl.keyStore.password=hunter2"] {
+                let refusal = load(&[&format!("{name}={list}")], &[]).unwrap_err();
+                assert!(refusal.starts_with(name) && !refusal.contains("hunter2"), "{refusal}");
+            }
+        }
+        assert!(is_alone(&["ZOOKEEPER_SERVERS=server.1=a"]));
+        assert!(load(&["ZOOKEEPER_SERVERS=a:1:2 b:1:2 skipACL=yes"], &[]).is_err());
+        let (config, warnings) = load(&[SERVERS, "ZOOKEEPER_SERVERS=a,b,c"], &[]).unwrap();
+        assert!(matches!(config.ensemble, Ensemble::ZooCfg { servers, .. } if servers.len() == 2));
+        assert!(matches!(&warnings[..], [one] if one.starts_with("ZOOKEEPER_SERVERS")), "{warnings:?}");
     }
 
     #[test]

@@ -1,29 +1,84 @@
-//! Translates the lists of servers of Bitnami's and Confluent's images to `server.N` lines.
+//! Reads the lists of servers in the variables of the official image, and of Bitnami's and Confluent's. Pure.
+//!
+//! A list with several entries becomes several `server.N` lines, or is refused. It never stands for one server.
 
-/// Returns the lines for Bitnami's `HOST:PORT:PORT[::ID]`, separated by commas or spaces, or for Confluent's
-/// `HOST:PORT:PORT`, separated by semicolons. Servers without an id are numbered from 1.
+use std::collections::BTreeSet;
+
+use zke_keys as keys;
+use zke_wire::{Server, parse_port};
+
+const FORMS: &str = "A valid list is server.1=zoo1:2888:3888 server.2=zoo2:2888:3888, or zoo1:2888:3888,zoo2:2888:3888. \
+                     To run one server alone, remove the variable";
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum List<'a> {
+    /// At most one entry, which may have any form.
+    One,
+    /// The `server.N` lines, and the other lines of `zoo.cfg` that stand between them.
+    Several { servers: Vec<String>, settings: Vec<&'a str> },
+}
+
+/// Reads `server.N` lines, Bitnami's `HOST:PORT:PORT[::ID]` or Confluent's `HOST:PORT:PORT`, separated by spaces, commas
+/// or semicolons. Servers without an id are numbered from 1.
 ///
-/// Returns `None` if `list` has lines already, or only one server, which runs alone.
-pub(super) fn lines(list: &str) -> Option<Vec<String>> {
-    let mut servers: Vec<String> = Vec::new();
-    let words = list.split([',', ' ', '\n', '\t']);
-    for (nth, part) in words.flat_map(|word| word.split(';').enumerate()).filter(|(_, part)| !part.is_empty())
-    {
-        // A semicolon can also begin the address for clients, which has only one port.
-        let after_host = without_id(part).0.rsplit(']').next().unwrap_or_default();
-        match servers.last_mut() {
-            Some(last) if nth > 0 && after_host.matches(':').count() < 2 && last.matches(':').count() > 1 => {
-                *last = format!("{last};{part}")
+/// # Errors
+/// Why a list with several entries cannot be read, and what to do.
+pub(super) fn read(list: &str) -> Result<List<'_>, String> {
+    let has_lines = list.split_whitespace().any(|word| word.starts_with("server."));
+    let (settings, rest): (Vec<_>, Vec<_>) =
+        list.split_whitespace().partition(|word| is_setting(word, has_lines));
+    let entries = entries(&rest.join(" "));
+    if entries.iter().all(|entry| *entry == entries[0]) && (has_lines || entries.len() < 2) {
+        return Ok(List::One);
+    }
+    let (mut servers, mut ids) = (Vec::new(), BTreeSet::new());
+    for (number, entry) in (1..).zip(&entries) {
+        let unread = |why: String| format!("cannot read entry {number} of {}: {why}. {FORMS}", entries.len());
+        let (key, server) = match (entry.split_once('='), without_id(entry)) {
+            (Some((key, server)), _) if key.starts_with("server.") => (key.to_owned(), server),
+            (None, (server, id)) if !entries[0].contains('=') => {
+                (format!("server.{}", id.unwrap_or(number)), server)
             }
-            _ => servers.push(part.to_owned()),
+            _ => return Err(unread("it does not begin with server.N=".to_owned())),
+        };
+        ids.insert(Server::parse_local(&key, server).map_err(|error| unread(error.to_string()))?.id);
+        servers.push(format!("{key}={server}"));
+    }
+    if ids.len() < 2 {
+        return Err("all entries have the same id: give each server its own".to_owned());
+    }
+    Ok(List::Several { servers, settings })
+}
+
+/// Whether a word is another line of `zoo.cfg`. An unknown key may be a misspelled server, so it counts only beside
+/// `server.N` lines, and only if it looks like none.
+fn is_setting(word: &str, has_lines: bool) -> bool {
+    let has_server = word.split([',', ';']).any(|part| part.starts_with("server."));
+    let Some((key, value)) = word.split_once('=').filter(|_| !has_server) else { return false };
+    keys::effect(key.trim_start_matches("zookeeper.")).is_some()
+        || has_lines && !value.contains(':') && !key.to_ascii_lowercase().contains("server")
+}
+
+fn entries(list: &str) -> Vec<String> {
+    let mut entries: Vec<String> = Vec::new();
+    for word in list.replace("; ", ";").split([',', ' ']) {
+        for (nth, part) in word.split(';').filter(|part| !part.is_empty()).enumerate() {
+            match entries.last_mut() {
+                Some(last) if nth > 0 && is_client_address(part, last) => *last = format!("{last};{part}"),
+                _ => entries.push(part.to_owned()),
+            }
         }
     }
-    let line = |(number, server): (u64, &String)| {
-        let (server, id) = without_id(server);
-        format!("server.{}={server}", id.unwrap_or(number))
-    };
-    (!list.contains('=') && servers.iter().filter(|server| server.contains(':')).count() > 1)
-        .then(|| (1..).zip(&servers).map(line).collect())
+    entries
+}
+
+/// Whether the text after a semicolon is the address for clients of `server`, and not the next server.
+fn is_client_address(text: &str, server: &str) -> bool {
+    let colons = |text: &str| text.rsplit(']').next().unwrap_or_default().matches(':').count();
+    let text = without_id(text).0;
+    let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
+    let is_own_host = matches!(host, "" | "0.0.0.0" | "[::]") || colons(server) > 1 && !host.contains('=');
+    !server.contains(';') && colons(text) < 2 && parse_port(port).is_some() && is_own_host
 }
 
 fn without_id(server: &str) -> (&str, Option<u64>) {
@@ -33,22 +88,68 @@ fn without_id(server: &str) -> (&str, Option<u64>) {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
     #[test]
-    fn both_formats_keep_their_ids_roles_and_client_ports() {
+    fn all_formats_keep_their_ids_roles_and_client_ports() {
         for (list, expected) in [
             ("a:1:2, 0.0.0.0:1:2,", "1=a:1:2 2=0.0.0.0:1:2"),
             ("a:1:2;[fd::1]:1:2:observer", "1=a:1:2 2=[fd::1]:1:2:observer"),
             ("a:1:2::4 b:1:2:observer::7", "4=a:1:2 7=b:1:2:observer"),
             ("a:1:2;2181::4,b:1:2;0.0.0.0:2182::5", "4=a:1:2;2181 5=b:1:2;0.0.0.0:2182"),
-            ("a:2181;b:2181,c:2181", "1=a:2181 2=b:2181 3=c:2181"),
-            ("a:1:2::1", ""),
-            ("server.1=a:1:2 server.2=b:1:2", ""),
+            ("server.1=a:1:2\r\n server.3=b:1:2", "1=a:1:2 3=b:1:2"),
+            ("server.1=a:1:2;a:2181,server.2=b:1:2;[::1]:2181", "1=a:1:2;a:2181 2=b:1:2;[::1]:2181"),
+            ("server.1=a:1:2;2181;server.2=b:1:2; server.3=c:1:2", "1=a:1:2;2181 2=b:1:2 3=c:1:2"),
+            (
+                "4lw.commands.whitelist=a,b server.1=a:1:2 colour=red server.2=b:1:2",
+                "1=a:1:2 2=b:1:2 4lw.commands.whitelist=a,b colour=red",
+            ),
         ] {
-            assert_eq!(
-                super::lines(list).unwrap_or_default().join(" ").replace("server.", ""),
-                expected,
-                "{list}"
-            );
+            let Ok(List::Several { servers, settings }) = read(list) else { panic!("{list}") };
+            let lines = format!("{} {}", servers.join(" "), settings.join(" "));
+            assert_eq!(lines.trim().replace("server.", ""), expected, "{list}");
+        }
+    }
+
+    #[test]
+    fn one_entry_may_have_any_form() {
+        for list in [
+            "a",
+            "a:2181,",
+            "a;2181",
+            "a:1:2::1",
+            "a:1:2;a:2181",
+            "[fd::1]:1:2;2181",
+            "server.1=a",
+            "server.1=a:1:2;2181 server.1=a:1:2;2181",
+            "server.1=a:1:2 clientPort=2181 ssl.keyStore.location=/server.pem",
+        ] {
+            assert_eq!(read(list), Ok(List::One), "{list}");
+        }
+    }
+
+    #[test]
+    fn several_entries_that_cannot_be_read_are_refused() {
+        for (list, why) in [
+            ("a,b,c", "entry 1 of 3"),
+            ("a;b", "entry 1 of 2"),
+            ("a\nb", "entry 1 of 2"),
+            ("a,a", "entry 1 of 2"),
+            ("a:2181;b:2181,c:2181", "entry 1 of 3"),
+            ("a:1:2;b", "entry 2 of 2"),
+            ("a:1:2 b", "entry 2 of 2"),
+            ("a:1:2;b:2181;c:2181", "entry 2 of 2"),
+            ("[\"a:1:2\", \"b:1:2\"]", "entry 1 of 2"),
+            ("server.1=a server.2=b", "entry 1 of 2"),
+            ("server.1=a:1:2 server.2=", "entry 2 of 2"),
+            ("server.1=a:1:2 b:1:2", "server.N="),
+            ("server.1=a:1:2 sever.2=b:1:2", "server.N="),
+            ("server1=a:1:2 server2=b:1:2", "server.N="),
+            ("zk1=a,zk2=b", "server.N="),
+            ("server.1=a:1:2 server.1=b:1:2", "same id"),
+            ("a:1:2::2,b:1:2", "same id"),
+        ] {
+            assert!(read(list).is_err_and(|error| error.contains(why)), "{list}: {:?}", read(list));
         }
     }
 }

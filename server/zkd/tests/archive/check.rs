@@ -112,6 +112,38 @@ fn directories_that_would_end_a_start_cause_a_warning() {
 }
 
 #[test]
+fn a_check_of_the_variables_warns_exactly_where_a_start_would_end() {
+    let servers = ("ZOO_SERVERS", "server.1=127.0.0.1:1:2 server.2=127.0.0.1:3:4");
+    let plain = ("ZOO_CFG_EXTRA", "sslQuorum=false");
+    for (variable, files, warning) in [
+        (("ZOO_MY_ID", "2"), &["zkd/lock"][..], None),
+        (("ZOOKEEPER_SERVER_ID", "2"), &["zkd/lock"], None),
+        (("ZOO_TICK_TIME", "500"), &["zkd/lock"], None),
+        (("ZOO_TICK_TIME", "500"), &["zkd/data/version-2/log.1"], Some("is data of Apache ZooKeeper")),
+        (("ZOO_DATA_LOG_DIR", "log"), &["log/version-2/log.1"], Some("is data of Apache ZooKeeper")),
+        (("ZKD_ZKE_HELMCHART", "true"), &["identity"], Some("a member under the operator")),
+        (("ZKD_ZKE_REPLACEZOOKEEPER", "true"), &["zkd/snapshot-0001"], Some("a snapshot without a log")),
+    ] {
+        let dir = TempDir::new().unwrap();
+        for file in files.iter().map(|name| dir.path().join(name)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "1").unwrap();
+        }
+        let data = dir.path().join("zkd");
+        let variables =
+            [("ZOO_DATA_DIR", text(&data)), ("ZOO_CONF_DIR", text(&data)), servers, plain, variable];
+        let run = |arguments| command(arguments).current_dir(&dir).envs(variables).output().unwrap();
+        let report = String::from_utf8(run(&["check"]).stdout).unwrap();
+        assert_eq!(report.ends_with("can start with these variables\n"), warning.is_none(), "{report}");
+        if let Some(warning) = warning {
+            assert!(report.contains(warning), "{report}");
+            let start = String::from_utf8(run(&[]).stderr).unwrap();
+            assert!(start.contains(warning), "{start}");
+        }
+    }
+}
+
+#[test]
 fn a_setting_without_a_value_has_no_effect() {
     let (starts, report) = check("zke.maxApplyLevel=", None);
     assert!(starts && report.contains("zke.maxApplyLevel=: NO EFFECT: it has no value"), "{report}");

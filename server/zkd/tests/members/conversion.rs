@@ -87,6 +87,32 @@ fn a_standalone_disk_is_not_converted_while_another_server_is_missing_or_has_dat
 }
 
 #[test]
+fn servers_with_separate_trees_wait_and_keep_them_until_one_is_chosen() {
+    let mut members = Members::configure(3, "");
+    for member in 0..3 {
+        run_alone(&mut members[member], "", |client| {
+            client.call(raw::create("/own", &member.to_string(), 0)).unwrap()
+        });
+    }
+    (0..3).for_each(|member| members[member].launch().unwrap());
+    for member in 0..3 {
+        wait_until("it says what to do", LIMIT, || members[member].log().contains("move their data away"))
+            .unwrap();
+        assert_eq!(members[member].mode(), None);
+    }
+    (0..3).for_each(|member| members[member].kill().unwrap());
+    for member in [0, 2] {
+        assert_eq!(run_alone(&mut members[member], "", |client| read(client, "/own")), member.to_string());
+        let data = members[member].data().to_owned();
+        fs::rename(&data, data.with_extension("old")).unwrap();
+        fs::create_dir(&data).unwrap();
+        fs::copy(data.with_extension("old").join("myid"), data.join("myid")).unwrap();
+    }
+    members.start_all().unwrap();
+    assert_eq!(read(&mut Raw::connect(members.client(0)).0, "/own"), "1");
+}
+
+#[test]
 fn the_disk_of_an_ensemble_of_one_becomes_a_standalone_disk_and_then_does_not_serve_alone() {
     let mut members = Members::configure(3, "");
     run_alone(&mut members[0], "", |client| client.call(raw::create("/kept", "data", 0)).unwrap());
