@@ -14,6 +14,8 @@ spec:
   bootstrap:
     restore:
       latest:
+        # For the first start only. After the first backup, change it to Fail: otherwise a rebuild that finds no
+        # backup, for example because of a wrong bucket, starts with an empty tree.
         ifNone: StartEmpty
         destination:
           s3:

@@ -11,6 +11,7 @@ use zke_plan::{MemberId, Operation, OperationKind, Reason, Removal, Revision, St
 
 use super::*;
 
+mod examples;
 mod kstatus;
 mod reasons;
 mod space;
