@@ -1,6 +1,7 @@
 //! `recover`. It changes only an ensemble of the chart without the operator. For others, it prints the step that does.
 
 mod by_pod;
+mod decision;
 
 use std::cmp::Reverse;
 

@@ -93,29 +93,35 @@ pub async fn read(ensemble: &Unmanaged, volume: &Volume, step: &str) -> Result<R
     })
 }
 
-/// Replaces all data with that which the task `fill` leaves on the volume `first`. `command` is the one of `zke`. Returns
-/// the id of the new ensemble when all members serve.
-pub async fn replace(
+/// Stops the members, and replaces all data. `choose` gets their volumes, and returns the ordinal of one, with the task that
+/// leaves the new data there. `command` is the one of `zke`. Returns the id of the new ensemble when all members serve.
+pub async fn replace<'a>(
     target: &Target<'_>,
     ensemble: &Unmanaged,
     command: &str,
-    (first, fill): (&Volume, &Task<'_>),
+    choose: impl AsyncFnOnce(&[Volume]) -> Result<(u64, Task<'a>)>,
     limit: Duration,
 ) -> Result<Option<String>> {
     let unfinished = || format!("{} may be stopped: run this command again to finish", ensemble.name);
     let mut volumes = interruptible(stop(ensemble, command, limit)).await.with_context(unfinished)?;
-    let filled = volumes.extract_if(.., |volume| volume.ordinal == first.ordinal).collect();
-    match on_any(ensemble, filled, fill, &format!("preparing {}", first.member)).await {
-        // No other volume was changed, so the members can continue with their data.
-        Err(error)
-            if ensemble.stopped_for().is_none()
-                && !matches!(Exit::of(&error), Exit::Interrupted | Exit::Unavailable) =>
-        {
-            start(ensemble).await.with_context(unfinished)?;
-            return Err(error.context("the members start again, because their data could not be replaced"));
-        }
-        filled => filled.with_context(unfinished)?,
+    let mut is_filling = false;
+    let filling = async {
+        let (first, fill) = choose(&volumes).await?;
+        let filled = volumes.extract_if(.., |volume| volume.ordinal == first).collect();
+        is_filling = true;
+        on_any(ensemble, filled, &fill, &format!("preparing {}-{first}", ensemble.name)).await
     };
+    if let Err(error) = filling.await {
+        // After a lost connection, the pod that fills the volume may still run.
+        let is_open =
+            Exit::of(&error) == Exit::Interrupted || is_filling && Exit::of(&error) == Exit::Unavailable;
+        if is_open || ensemble.stopped_for().is_some() {
+            return Err(error.context(unfinished()));
+        }
+        // No other volume was changed, so the members can continue with their data.
+        start(ensemble).await.with_context(unfinished)?;
+        return Err(error.context("the members start again, because their data could not be replaced"));
+    }
     for volume in volumes.into_iter().filter(Volume::may_have_data) {
         let (empty, doing) =
             (task(&volume, "in-place", &["empty"], Use::Write), format!("preparing {}", volume.member));

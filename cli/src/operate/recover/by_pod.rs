@@ -1,13 +1,16 @@
-//! `recover` in Kubernetes without the operator: reads every volume, and continues with the newest log.
+//! `recover` in Kubernetes without the operator: collects the facts for [`decision`], and carries out its choice.
 
 use std::time::Duration;
 
 use anyhow::Result;
-use serde_json::json;
-use zke_report::{MemberData, RESTART_ADVICE};
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+use zke_report::RESTART_ADVICE;
 
+use super::decision::{self, Candidate, Sighting};
 use super::{Recover, WARNING};
-use crate::exit::Exit;
+use crate::exit::{Exit, sentence};
 use crate::operate::{done, volumes};
 use crate::output::{self, Format, PLAIN, paragraphs, table};
 use crate::reach::Target;
@@ -16,70 +19,84 @@ use crate::reach::unmanaged::volumes::{Use, Volume};
 
 /// Time limit for the stop of the members, and again for their start.
 const LIMIT: Duration = Duration::from_secs(900);
+/// The time for which a silent member is asked again. Pods often restart just before a recovery.
+const PATIENCE: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn run(target: &Target<'_>, ensemble: &Unmanaged, asked: &Recover, format: Format) -> Result<()> {
     if ensemble.stopped_for().is_some_and(|(command, _)| command != "recover") {
         ensemble.expect_running()?;
     }
-    // The members would be just as silent if this user could not forward their ports.
-    if ensemble.set["status"]["readyReplicas"] == ensemble.replicas() {
-        return Err(Exit::Conflict
-            .because("nothing was changed: all pods are ready, so no recovery is needed. See zke status"));
-    }
-    let mut found: Vec<(Volume, MemberData)> = Vec::new();
-    for volume in ensemble.volumes().await?.into_iter().filter(Volume::may_have_data) {
-        let report = volumes::read(ensemble, &volume, "show").await?;
-        output::note(&format!("{}: {}", volume.member, report.message));
-        found.extend(report.member_data.map(|data| (volume, data)));
-    }
-    found.sort_by_key(|(_, data)| std::cmp::Reverse((data.is_prepared, data.term, data.index)));
-    let (survivor, data) = found
-        .first()
-        .ok_or_else(|| Exit::Unavailable.because("no volume has the data of a member: use zke restore"))?;
-    let name = &survivor.member;
-    if let Some((other, _)) =
-        found.iter().find(|(_, other)| !data.is_prepared && other.ensemble_id != data.ensemble_id)
-    {
-        return Err(Exit::Conflict.because(format!(
-            "{name} and {} have the data of different ensembles: delete the claim that you do not need",
-            other.member
-        )));
-    }
-    if survivor.ordinal >= ensemble.voters() {
-        return Err(Exit::Conflict.because(format!(
-            "{name} has the newest data, but is no voter now: set replicaCount and ensemble.voters back"
-        )));
-    }
-    let candidates: Vec<_> = found.iter().map(|(volume, data)| json!({"member": volume.member, "log": {"term": data.term, "index": data.index}})).collect();
-    let mut result = json!({"needed": true, "candidates": candidates, "survivor": name});
+    expect_no_service(target, ensemble).await?;
+    let mut found = read(ensemble, &ensemble.volumes().await?).await?;
+    let earlier = decision::survivor(&mut found, ensemble.voters())?.clone();
+    // Reading the volumes can take minutes.
+    expect_no_service(target, ensemble).await?;
     if !asked.accept_data_loss {
-        let row = |(volume, data): &(Volume, MemberData)| {
-            (PLAIN, [volume.member.clone(), data.term.to_string(), data.index.to_string()])
+        let row = |Candidate { member, data, .. }: &Candidate| {
+            (PLAIN, [member.clone(), data.term.to_string(), data.index.to_string()])
         };
-        return format.print(&result, || {
+        return format.print(&describe(&found), || {
             paragraphs([
                 table(["CANDIDATE", "TERM", "INDEX"], found.iter().map(row)),
-                format!("A recovery would keep the data of {name}.\n"),
+                format!("A recovery would keep the data of {}.\n", earlier.member),
                 format!(
                     "{WARNING}To recover, run this command with --accept-data-loss instead of --dry-run.\n"
                 ),
             ])
         });
     }
-    for (_, answer) in target.survey().await {
-        match answer {
-            Ok(summary) if summary.serving => {
-                return Err(Exit::Conflict
-                    .because("nothing was changed: the ensemble serves again, so no recovery is needed"));
+    let choose = async |stopped: &[Volume]| {
+        found = read(ensemble, stopped).await?;
+        let ordinal = decision::survivor_after_stop(&mut found, ensemble.voters(), &earlier)?.ordinal;
+        let volume =
+            stopped.iter().find(|volume| volume.ordinal == ordinal).expect("each candidate is a volume");
+        Ok((ordinal, volumes::task(volume, "recover", &["--accept-data-loss"], Use::Write)))
+    };
+    let id = volumes::replace(target, ensemble, "recover", choose, LIMIT).await?;
+    let mut result = describe(&found);
+    result["ensembleID"] = id.into();
+    done(
+        format,
+        result,
+        &format!("{} serves the data of {}\n{RESTART_ADVICE}.", ensemble.name, found[0].member),
+    )
+}
+
+async fn expect_no_service(target: &Target<'_>, ensemble: &Unmanaged) -> Result<()> {
+    let begun = Instant::now();
+    loop {
+        let mut sightings = Vec::new();
+        for (member, answer) in target.survey().await {
+            let pod = match ensemble.cluster.get::<Pod>(&member.name).await {
+                Err(error) if Exit::of(&error) == Exit::NotFound => Value::Null,
+                pod => pod?,
+            };
+            let serves =
+                answer.map(|summary| summary.serving).map_err(|error| (Exit::of(&error), sentence(&error)));
+            sightings.push(Sighting { member: member.name.clone(), pod, serves });
+        }
+        match decision::expect_no_service(&sightings) {
+            Err(error) if Exit::of(&error) == Exit::Unavailable && begun.elapsed() < PATIENCE => {
+                sleep(PAUSE).await
             }
-            Err(error) if Exit::of(&error) == Exit::Denied => {
-                return Err(error.context("nothing was changed, because the members may still serve"));
-            }
-            _ => {}
+            decided => return decided,
         }
     }
-    let fill = volumes::task(survivor, "recover", &["--accept-data-loss"], Use::Write);
-    result["ensembleID"] =
-        volumes::replace(target, ensemble, "recover", (survivor, &fill), LIMIT).await?.into();
-    done(format, result, &format!("{} serves the data of {name}\n{RESTART_ADVICE}.", ensemble.name))
+}
+
+async fn read(ensemble: &Unmanaged, all: &[Volume]) -> Result<Vec<Candidate>> {
+    let mut found = Vec::new();
+    for volume in all.iter().filter(|volume| volume.may_have_data()) {
+        let (report, member) = (volumes::read(ensemble, volume, "show").await?, volume.member.clone());
+        output::note(&format!("{member}: {}", report.message));
+        found.extend(report.member_data.map(|data| Candidate { ordinal: volume.ordinal, member, data }));
+    }
+    Ok(found)
+}
+
+/// Returns the result for candidates of which the first is the survivor.
+fn describe(ranked: &[Candidate]) -> Value {
+    let one = |Candidate { member, data, .. }: &Candidate| json!({"member": member, "log": {"term": data.term, "index": data.index}});
+    json!({"needed": true, "candidates": Vec::from_iter(ranked.iter().map(one)), "survivor": ranked[0].member})
 }

@@ -138,7 +138,8 @@ pub async fn in_place(
     ];
     let fill =
         Task { archives: Some(&source.destination), ..volumes::task(&first, "in-place", &rest, Use::Write) };
-    let id = volumes::replace(target, ensemble, "restore", (&first, &fill), asked.wait.timeout).await?;
+    let choose = async |_: &[Volume]| Ok((first.ordinal, fill));
+    let id = volumes::replace(target, ensemble, "restore", choose, asked.wait.timeout).await?;
     let advice = safety.as_ref().map_or("This command has made no safety backup.".to_owned(), |archive| {
         format!("To get the previous data back, restore {archive}")
     });
