@@ -7,6 +7,7 @@
 mod acl;
 mod acl_mistakes;
 mod changes;
+mod count;
 mod create;
 mod diff;
 mod document;

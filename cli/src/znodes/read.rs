@@ -7,16 +7,16 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
 use zke_wire::path::name;
-use zke_wire::{ErrorCode, Request, Response, SessionId, Stat};
+use zke_wire::{Request, Response, SessionId, Stat};
 
 use super::document::{Node, acl_text};
 use super::saved::Part;
-use super::source::{Readable as _, Source};
+use super::source::{OpenTree, Source};
 use super::walk::{VisitedNode, not_listed, walk, warn_of_hidden};
-use super::{path, sequence, wrong_answer};
+use super::{count, path, sequence, wrong_answer};
 use crate::output::{self, Format, PLAIN, bytes, cell, paint, table};
 use crate::reach::ConnectOptions;
-use crate::reach::session::{BATCH, refused};
+use crate::reach::session::refused;
 
 #[derive(Args)]
 pub struct Ls {
@@ -65,7 +65,7 @@ pub struct Du {
     /// Sort by the bytes of paths and data, or by the number of znodes
     #[arg(long, default_value = "bytes")]
     sort: Measure,
-    /// Let the server count the znodes, without their bytes. This is fast for any size [default depth: 1]
+    /// Let the server count the znodes, without their bytes. This is fast for any size, because it compares at most 1,000 children [default depth: 1]
     #[arg(long, conflicts_with_all = ["backup", "at"])]
     count_only: bool,
     #[command(flatten)]
@@ -245,33 +245,12 @@ impl Du {
 
     async fn count(&self, place: &ConnectOptions, format: Format) -> Result<()> {
         let part = Part { root: &self.tree.path, depth_max: self.tree.depth.unwrap_or(1), has_data: false };
-        let counts = self.tree.source.read(place, part, async |tree| {
-            let (found, mut counts) = (walk(tree, part.root, part.depth_max).await?, Vec::new());
-            warn_of_hidden(&found);
-            for batch in found.chunks(BATCH) {
-                let requests =
-                    batch.iter().map(|node| Request::GetAllChildrenNumber { path: node.path.clone() });
-                for (node, answer) in batch.iter().zip(tree.answers(requests).await?) {
-                    match answer {
-                        Ok(Response::ChildrenNumber(below)) => {
-                            counts.push((Reverse(i64::from(below) + 1), node.path.clone()))
-                        }
-                        Ok(_) => return wrong_answer(),
-                        Err(ErrorCode::NoNode | ErrorCode::NoAuth) => {}
-                        Err(code) => {
-                            return Err(refused(&format!("count the znodes of {}", node.path), code));
-                        }
-                    }
-                }
-            }
-            Ok(counts)
-        });
-        let mut counts = counts.await?;
-        counts.sort_unstable();
-        counts.truncate(self.limit);
+        let search =
+            async |tree: &mut OpenTree<'_>| count::largest(tree, part.root, part.depth_max, self.limit).await;
+        let counts = self.tree.source.read(place, part, search).await?;
         let result: Vec<_> =
-            counts.iter().map(|(nodes, path)| json!({"path": path, "nodes": nodes.0})).collect();
-        let rows = counts.into_iter().map(|(nodes, path)| (PLAIN, [nodes.0.to_string(), path]));
+            counts.iter().map(|(nodes, path)| json!({"path": path, "nodes": nodes})).collect();
+        let rows = counts.into_iter().map(|(nodes, path)| (PLAIN, [nodes.to_string(), path]));
         format.print(&result, || table(["ZNODES", "PATH"], rows))
     }
 }

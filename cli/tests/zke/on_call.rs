@@ -171,3 +171,37 @@ fn a_clean_up_spares_a_lock_that_is_free_at_the_moment() -> Result<()> {
     ensure!(shell.json("zke rm -r /app --older-than 1ms")?["unproven"] == 1);
     shell.expect(&format!("zke create /app/mark; {clean}"), &["deleted 2 znodes\n"]).map(drop)
 }
+
+#[test]
+fn the_search_for_large_subtrees_does_not_visit_each_child() -> Result<()> {
+    let (servers, shell) = single_server("")?;
+    let (mut client, _) = Raw::connect(servers[0].address);
+    let mut paths = vec!["/t".to_owned()];
+    for (name, children, is_nested) in
+        [("flat", 1_500, false), ("nested", 1_100, true), ("small", 900, false)]
+    {
+        paths.push(format!("/t/{name}"));
+        for child in (0..children).map(|number| format!("/t/{name}/{number}")) {
+            paths
+                .extend([Some(child.clone()), is_nested.then(|| format!("{child}/x"))].into_iter().flatten());
+        }
+    }
+    for batch in paths.chunks(500) {
+        ensure!(
+            client
+                .call(Request::Multi { ops: batch.iter().map(|path| raw::create(path, "", 0)).collect() })
+                .is_ok()
+        );
+    }
+    let received = || -> Result<u64> {
+        let srvr = servers[0].say("srvr");
+        Ok(srvr.lines().find_map(|line| line.strip_prefix("Received: ")).unwrap_or_default().parse()?)
+    };
+    let before = received()?;
+    let rows = "4604    /t\n2201    /t/nested\n1501    /t/flat\n901     /t/small\n1       /t/small/0\n";
+    let notes = ["1100 children of /t/nested are not shown", "1500 children of /t/flat are not shown"];
+    shell.expect("zke du /t --count-only --depth 3", &[rows, notes[0], notes[1]])?;
+    let requests = received()? - before;
+    ensure!(requests < 50, "{requests} requests");
+    Ok(())
+}
