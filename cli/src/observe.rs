@@ -27,8 +27,7 @@ fn of<T>(member: &str, values: impl IntoIterator<Item = T>) -> impl Iterator<Ite
     values.into_iter().map(|value| FromMember { member: member.to_owned(), value })
 }
 
-/// Returns a note if some members are missing from the answers. Not needed in Kubernetes, where all members are
-/// queried.
+/// Returns a note if some members have not answered at all. Not needed in Kubernetes, where all members are queried.
 fn left_out(target: &Target<'_>, answered: &[Summary]) -> Option<String> {
     let peers = answered.iter().flat_map(|one| &one.peers).map(|peer| peer.name.as_str());
     let missing: BTreeSet<_> = peers.filter(|name| answered.iter().all(|one| one.name != *name)).collect();
@@ -36,4 +35,10 @@ fn left_out(target: &Target<'_>, answered: &[Summary]) -> Option<String> {
         let names = Vec::from_iter(missing).join(", ");
         format!("The clients of {names} are not shown. Start all servers and list them in --hosts.")
     })
+}
+
+/// Returns the names of the members, or `None` without any.
+fn names<'a>(members: impl Iterator<Item = &'a Summary>) -> Option<String> {
+    let names: BTreeSet<_> = members.map(|member| member.name.as_str()).collect();
+    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }

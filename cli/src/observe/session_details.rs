@@ -86,5 +86,5 @@ fn list<const N: usize>(
 }
 
 fn hidden(target: &Target<'_>) -> String {
-    format!("hidden: {}", target.how_to_see_all())
+    format!("hidden: {}", target.how_to_see_all("the member of this session"))
 }

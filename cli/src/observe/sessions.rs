@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use zke_admin::insight::{Ending, Session, SessionDetails, Summary};
 
-use super::{FromMember, left_out, of, session_details};
+use super::{FromMember, left_out, names, of, session_details};
 use crate::common_args::{EnsembleName, duration, session_id};
 use crate::exit::Exit;
 use crate::output::{self, BOLD, Format, PLAIN, age, cell, paint, paragraphs, table};
@@ -59,11 +59,15 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
     let answers = members.iter().map(async |(member, summary)| {
         (*member, target.sessions(member, summary).await.map(|sessions| (summary, sessions)))
     });
-    let (mut lists, mut summaries) = (Lists::default(), Vec::new());
-    for (_, (summary, sessions)) in answered(join_all(answers).await)? {
+    let (answers, mut lists) = (join_all(answers).await, Lists::default());
+    let summaries = Vec::from_iter(members.iter().map(|(_, summary)| summary.clone()));
+    let refusing = summaries.iter().zip(&answers).filter(|(summary, (_, answer))| {
+        summary.has_session_details && answer.as_ref().is_err_and(|error| Exit::of(error) == Exit::Denied)
+    });
+    let refusing = names(refusing.map(|(summary, _)| summary));
+    for (_, (summary, sessions)) in answered(answers)? {
         lists.connected.extend(of(&summary.name, sessions.connected));
         lists.ended.extend(of(&summary.name, sessions.ended));
-        summaries.push(summary.clone());
     }
     if let Some(id) = filter.session.filter(|_| !filter.ended) {
         let found = session_details::collect(target, &members, id).await?;
@@ -76,6 +80,9 @@ pub async fn run(target: &Target<'_>, filter: &Filter, format: Format) -> Result
     let notes = [
         (!has_verdicts).then(|| "These servers do not report why sessions ended.".to_owned()),
         left_out(target, &summaries),
+        refusing.map(|names| {
+            format!("The clients of {names} are not shown. To see them, {}.", target.how_to_see_all(&names))
+        }),
         filter.starts(&summaries),
     ];
     notes.iter().flatten().for_each(|note| output::note(note));

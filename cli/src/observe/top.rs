@@ -1,5 +1,7 @@
 //! `top`: the load of all members, measured for one second in each round.
 
+mod figures;
+mod notes;
 mod sums;
 mod text;
 
@@ -14,10 +16,11 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
-use zke_admin::insight::{BusyClient, BusyPath, Load, Summary};
+use zke_admin::insight::{BusyClient, BusyPath, Load};
 use zke_admin::usage::{Sum, Usage};
 
-use self::sums::{Figure, Sums, remainder};
+use self::figures::Figures;
+use self::sums::{Figure, Sums};
 use super::{FromMember, left_out, of};
 use crate::common_args::{EnsembleName, duration};
 use crate::exit::{Exit, interruptible, sentence};
@@ -53,12 +56,23 @@ struct Round {
     time: String,
     members: Vec<Row>,
     paths: Vec<BusyPath>,
-    clients: Vec<FromMember<BusyClient>>,
+    clients: Vec<FromMember<Client>>,
     users: Vec<Sum>,
     addresses: Vec<Address>,
     subtrees: Vec<Sum>,
     remainder: Remainder,
     notes: Vec<String>,
+    /// Whether the load of some members is unknown.
+    #[serde(skip)]
+    lacks_members: bool,
+}
+
+#[derive(Serialize)]
+struct Client {
+    client: String,
+    session: String,
+    #[serde(flatten)]
+    figures: Figures,
 }
 
 #[derive(Serialize)]
@@ -71,19 +85,20 @@ struct Address {
 /// The load that each list does not show.
 #[derive(Default, Serialize)]
 struct Remainder {
-    clients: Usage,
-    users: Usage,
-    addresses: Usage,
-    subtrees: Usage,
+    clients: Figures,
+    users: Figures,
+    addresses: Figures,
+    subtrees: Figures,
 }
 
 #[derive(Serialize)]
 struct Row {
     name: String,
     role: String,
-    connections: u64,
+    connections: Option<u64>,
+    /// `None` if the member reports no figures.
     #[serde(flatten)]
-    load: Load,
+    load: Option<Load>,
 }
 
 pub async fn run(target: &Target<'_>, asked: &Top, format: Format) -> Result<()> {
@@ -118,41 +133,53 @@ impl Round {
 
     async fn measure(target: &Target<'_>) -> Self {
         let answers = target.survey().await.into_iter().map(async |(member, summary)| {
-            let answer = async {
-                let summary = summary?;
-                anyhow::Ok((target.load(member, &summary).await?, summary))
-            };
-            answer.await.map_err(|error| format!("{}: {}", member.name, sentence(&error)))
+            let failed = |error| format!("{}: {}", member.name, sentence(&error));
+            let summary = summary.map_err(failed)?;
+            Ok((target.load(member, &summary).await.map_err(failed), summary))
         });
         let mut round = Self { time: format!("{:.0}", Timestamp::now()), ..Self::default() };
-        let mut answered = Vec::new();
+        let (mut summaries, mut loads) = (Vec::new(), Vec::new());
         for answer in join_all(answers).await {
             let Ok((load, summary)) = answer.map_err(|note| round.notes.push(note)) else { continue };
-            round.notes.extend(notes(target, &summary, &load));
-            answered.push(summary.clone());
-            let role = if summary.serving { summary.role } else { "not serving".to_owned() };
-            round.members.push(Row { name: summary.name, role, connections: summary.connections, load });
+            summaries.push(summary.clone());
+            loads.extend(load.map_err(|note| round.notes.push(note)).map(|load| (summary, load)));
         }
-        round.notes.extend(left_out(target, &answered));
+        round.notes.extend(left_out(target, &summaries));
+        // Each note so far is about a member without an answer.
+        round.lacks_members = !round.notes.is_empty() || loads.iter().any(|(_, load)| load.is_none());
+        round.notes.extend(notes::of(&loads, |members| target.how_to_see_all(members)));
         round.notes.sort();
         round.notes.dedup();
+        for (summary, load) in loads {
+            let connections = (has_insight(&summary) || load.is_some()).then_some(summary.connections);
+            let role = if summary.serving { summary.role } else { "not serving".to_owned() };
+            round.members.push(Row { name: summary.name, role, connections, load });
+        }
         round
     }
 
     /// Moves the lists of the members into those of the ensemble.
     fn sum_up(&mut self, figure: Figure, limit: usize) {
-        let (mut total, mut paths) = (Usage::default(), BTreeMap::<_, (u64, u64)>::new());
+        let (mut total, mut paths) = (Figures::from(Usage::default()), BTreeMap::<_, (u64, u64)>::new());
         let [mut users, mut addresses, mut subtrees] = <[Sums; 3]>::default();
         for Row { name, connections, load, .. } in &mut self.members {
-            total += load.total.unwrap_or(Usage {
-                requests: load.requests,
-                connections: *connections,
-                ..Usage::default()
-            });
+            let Some(load) = load else {
+                total = Figures::default();
+                continue;
+            };
+            let basic = Figures { connections: *connections, ..Figures::of_requests(load.requests) };
+            total = total.plus(load.total.map_or(basic, Figures::from));
             users.add(load.users.take());
             addresses.add(load.addresses.take());
             subtrees.add(load.subtrees.take());
-            self.clients.extend(of(name, load.clients.take().unwrap_or_default()));
+            // ZooKeeper and earlier releases count only requests.
+            let has_all = load.total.is_some();
+            let clients =
+                load.clients.take().into_iter().flatten().map(|BusyClient { client, session, usage }| {
+                    let basic = Figures { connections: Some(1), ..Figures::of_requests(usage.requests) };
+                    Client { client, session, figures: if has_all { usage.into() } else { basic } }
+                });
+            self.clients.extend(of(name, clients));
             for BusyPath { path, reads, writes } in load.paths.take().into_iter().flatten() {
                 let sum = paths.entry(path).or_default();
                 *sum = (sum.0 + reads, sum.1 + writes);
@@ -162,15 +189,15 @@ impl Round {
             paths.into_iter().map(|(path, (reads, writes))| BusyPath { path, reads, writes }).collect();
         self.paths.sort_by_key(|one| Reverse(one.reads + one.writes));
         self.paths.truncate(limit);
-        self.clients.retain(|one| figure.of(one.value.usage) > 0);
-        self.clients.sort_by_key(|one| figure.rank(one.value.usage));
+        self.clients.retain(|one| one.value.figures.get(figure) != Some(0));
+        self.clients.sort_by_key(|one| Reverse((one.value.figures.get(figure), one.value.figures)));
         self.clients.truncate(limit);
         self.users = users.largest(figure, limit);
         self.subtrees = subtrees.disjoint_subtrees(figure).largest(figure, limit);
         let addresses = addresses.largest(figure, limit);
-        let rest = |rows: &[Sum]| remainder(total, rows.iter().map(|row| row.usage));
+        let rest = |rows: &[Sum]| rows.iter().map(|row| row.usage.into()).fold(total, Figures::minus);
         self.remainder = Remainder {
-            clients: remainder(total, self.clients.iter().map(|one| one.value.usage)),
+            clients: self.clients.iter().map(|one| one.value.figures).fold(total, Figures::minus),
             users: rest(&self.users),
             addresses: rest(&addresses),
             subtrees: rest(&self.subtrees),
@@ -179,32 +206,42 @@ impl Round {
     }
 }
 
-/// Returns the problems of a member, and says what its answer lacks.
-fn notes(target: &Target<'_>, summary: &Summary, load: &Load) -> Vec<String> {
-    let (name, how) = (&summary.name, target.how_to_see_all());
-    let mut notes: Vec<_> =
-        summary.problem.iter().chain(&summary.warning).map(|text| format!("{name}: {text}")).collect();
-    if load.clients.is_none() {
-        notes.push(
-            "To see clients, add cons to 4lw.commands.whitelist, which shows them to every client."
-                .to_owned(),
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_figure_that_a_member_does_not_report_is_not_shown_as_zero() {
+        let usage = Usage { requests: 4, bytes: 80, connections: 1, ..Usage::default() };
+        let clients =
+            |client: &str| Some(vec![BusyClient { client: client.into(), session: "0x1".into(), usage }]);
+        let users = Some(vec![Sum { name: "app".into(), usage }]);
+        let detailed =
+            Load { requests: 4, total: Some(usage), users, clients: clients("new"), ..Load::default() };
+        let basic = Load { requests: 9, clients: clients("old"), ..Load::default() };
+        let round = |other: Option<Load>| {
+            let row = |load: Option<Load>| Row {
+                name: "m".into(),
+                role: "follower".into(),
+                connections: load.as_ref().map(|_| 2),
+                load,
+            };
+            let mut round =
+                Round { members: vec![row(Some(detailed.clone())), row(other)], ..Round::default() };
+            round.sum_up(Figure::Bytes, 6);
+            (round.text().split_whitespace().collect::<Vec<_>>().join(" "), json!(round))
+        };
+        let (text, json) = round(Some(basic));
+        assert!(text.contains("9 - - 2 - - (all others)") && text.contains("4 - - 1 - - old"), "{text}");
+        assert!(
+            json["remainder"]["users"]["bytes"].is_null() && json["clients"][1]["errors"].is_null(),
+            "{json}"
         );
+        let (text, _) = round(None);
+        assert!(text.contains("- - - - - - (all others)") && text.contains("m follower - - - -"), "{text}");
+        let (text, json) = round(Some(detailed.clone()));
+        assert!(!text.contains("(all others)") && json["remainder"]["users"]["bytes"] == 0, "{text}");
     }
-    if !has_insight(summary) {
-        notes.push(
-            "These servers report no paths, and their latency is the mean since their start.".to_owned(),
-        );
-        return notes;
-    }
-    if load.paths.is_none() {
-        notes.push(format!(
-            "To see paths, {how}. Or add wchp to 4lw.commands.whitelist, which shows them to every client."
-        ));
-    }
-    if !summary.has_session_details {
-        notes.push(format!("{name} is too old to report users, addresses and subtrees."));
-    } else if load.users.is_none() {
-        notes.push(format!("To see users, {how}."));
-    }
-    notes
 }

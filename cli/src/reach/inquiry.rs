@@ -19,9 +19,10 @@ impl Target<'_> {
         Ok(Sessions { connected: words::sessions(&member.send_word("cons").await?), ended: Vec::new() })
     }
 
-    pub async fn load(&self, member: &Member, summary: &Summary) -> Result<Load> {
+    /// Returns `None` for a server that reports no figures, such as a ZooKeeper without a quorum.
+    pub async fn load(&self, member: &Member, summary: &Summary) -> Result<Option<Load>> {
         if has_insight(summary) {
-            self.ask(member, summary, InsightQuery::Load).await
+            self.ask(member, summary, InsightQuery::Load).await.map(Some)
         } else {
             words::load(member).await
         }
@@ -37,12 +38,14 @@ impl Target<'_> {
         self.ask(member, summary, InsightQuery::Session(id)).await
     }
 
-    /// Completes the sentence "To see users, …".
-    pub fn how_to_see_all(&self) -> &'static str {
+    /// Completes the sentence "To see users, …". `members` names those that hide them.
+    pub fn how_to_see_all(&self, members: &str) -> String {
         match (&self.managed, &self.unmanaged) {
-            (Some(_), _) => "add --super",
-            (_, Some(_)) => "log in as the super user",
-            _ => "log in as the super user, or use --data-dir",
+            (Some(_), _) => "add --super".to_owned(),
+            (_, Some(_)) => "log in as the super user".to_owned(),
+            _ => format!(
+                "log in as the super user, or repeat this command on {members}, with the --data-dir there"
+            ),
         }
     }
 
@@ -55,6 +58,10 @@ impl Target<'_> {
         if summary.has_session_details && summary.serving && !member.has_socket() {
             match self.ask_as_super_user(member, question).await {
                 Ok(Some(answer)) => return Ok(answer),
+                Ok(None) if self.place.login.is_given() => output::warn(&format!(
+                    "{} does not accept this login as the super user: check the name and the password, and that the server has a super user",
+                    summary.name
+                )),
                 Ok(None) => {}
                 Err(error) => output::warn(&format!("continuing without a login: {}", sentence(&error))),
             }

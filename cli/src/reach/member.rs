@@ -87,7 +87,7 @@ impl Member {
             within(self.request_timeout, async { exchange(self.dial(tls).await?, word).await }).await?;
         match answer.trim_end().strip_suffix(" is not executed because it is not in the whitelist.") {
             Some(word) => Err(Exit::Denied.because(format!(
-                "add {word} to 4lw.commands.whitelist in its zoo.cfg if every client may see the answer, log in as the super user, or use --data-dir on the machine of a zkd"
+                "add {word} to 4lw.commands.whitelist in its zoo.cfg if every client may see the answer, log in as the super user, or for a zkd run this command on its machine, with its --data-dir"
             ))),
             None => Ok(answer),
         }

@@ -60,30 +60,40 @@ pub fn sessions(cons: &str) -> Vec<Session> {
     cons.lines().filter_map(session).collect()
 }
 
-/// Compares the counters before and after one second.
-pub async fn load(member: &Member) -> Result<Load> {
+/// Compares the counters before and after one second. Returns `None` if the server has none, or has reset them.
+pub async fn load(member: &Member) -> Result<Option<Load>> {
     let cons = async || member.send_word("cons").await.ok().map(|cons| sessions(&cons));
     let (earlier, before, begun) = (cons().await, member.send_word("srvr").await?, Instant::now());
     tokio::time::sleep(Duration::from_secs(1)).await;
     let (after, seconds) = (member.send_word("srvr").await?, begun.elapsed().as_secs_f64());
-    let rate = |now: u64, before: u64| (now.saturating_sub(before) as f64 / seconds).ceil() as u64;
-    let earlier: HashMap<_, _> =
-        earlier.into_iter().flatten().map(|one| (one.client, one.requests)).collect();
-    let busy = |Session { session, client, requests, .. }| {
-        let requests = rate(requests, earlier.get(&client).copied().unwrap_or(0));
-        (requests > 0).then_some(BusyClient {
-            client,
-            session,
-            usage: Usage { requests, ..Usage::default() },
-        })
-    };
-    let received = |srvr| number(srvr, "Received:").unwrap_or(0);
-    Ok(Load {
+    Ok(difference([&before, &after], earlier.zip(cons().await), seconds))
+}
+
+fn difference(
+    [before, after]: [&str; 2],
+    sessions: Option<(Vec<Session>, Vec<Session>)>,
+    seconds: f64,
+) -> Option<Load> {
+    let rate = |count: u64| (count as f64 / seconds).ceil() as u64;
+    let clients = sessions.map(|(earlier, later)| {
+        let earlier: HashMap<_, _> = earlier.into_iter().map(|one| (one.client, one.requests)).collect();
+        let busy = |Session { session, client, requests, .. }| {
+            let requests = rate(requests.saturating_sub(earlier.get(&client).copied().unwrap_or(0)));
+            (requests > 0).then_some(BusyClient {
+                client,
+                session,
+                usage: Usage { requests, ..Usage::default() },
+            })
+        };
+        later.into_iter().filter_map(busy).collect()
+    });
+    let received = number(after, "Received:")?.checked_sub(number(before, "Received:")?)?;
+    Some(Load {
         // The server also counts our second `srvr` as a request.
-        requests: rate(received(&after).saturating_sub(1), received(&before)),
-        latency_ms: field(&after, "Latency min/avg/max:").and_then(|all| all.split('/').nth(1)?.parse().ok()),
-        queued: number(&after, "Outstanding:").unwrap_or(0),
-        clients: cons().await.map(|all| all.into_iter().filter_map(busy).collect()),
+        requests: rate(received.saturating_sub(1)),
+        latency_ms: field(after, "Latency min/avg/max:").and_then(|all| all.split('/').nth(1)?.parse().ok()),
+        queued: number(after, "Outstanding:")?,
+        clients,
         ..Load::default()
     })
 }
@@ -94,4 +104,18 @@ fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 
 fn number(text: &str, name: &str) -> Option<u64> {
     field(text, name)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_server_without_counters_has_no_load() {
+        let (low, high) = ("Received: 10\nOutstanding: 0", "Received: 31\nOutstanding: 0");
+        let none = "This ZooKeeper instance is not currently serving requests";
+        let requests = |answers| Some(super::difference(answers, None, 1.0)?.requests);
+        assert_eq!(
+            [[low, high], [none, none], [none, high], [high, low]].map(requests),
+            [Some(20), None, None, None]
+        );
+    }
 }

@@ -205,3 +205,18 @@ fn the_search_for_large_subtrees_does_not_visit_each_child() -> Result<()> {
     ensure!(requests < 50, "{requests} requests");
     Ok(())
 }
+
+#[test]
+fn top_and_sessions_name_the_members_that_hide_their_clients() -> Result<()> {
+    let servers =
+        Ensemble::start(&zkd()?, &format!("{SETTINGS}\n4lw.commands.whitelist=srvr,mntr,ruok,isro"))?;
+    let shell = Shell::new("", &format!("--hosts {}", servers.hosts()))?;
+    let _clients = [holder(servers[0].address, "/a")?, holder(servers[2].address, "/b")?];
+    let local = format!("zke --data-dir {}", servers[0].data().display());
+    let advice = "repeat this command on server.2, server.3";
+    shell.eventually(&format!("{local} top | tr -s ' '"), &["- - (all others)", advice])?;
+    let said = shell.expect(&format!("{local} sessions"), &[advice])?;
+    ensure!(!said.contains("Start all servers"), "{said}");
+    shell.expect("zke -u super:wrong sessions", &["check the name and the password", "[exit 4]"])?;
+    shell.expect(&format!("command {local} top"), &["at least "]).map(drop)
+}

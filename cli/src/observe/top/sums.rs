@@ -32,7 +32,7 @@ impl Figure {
     }
 
     /// Returns a sort key that puts the largest row first.
-    pub fn rank(self, usage: Usage) -> impl Ord {
+    fn rank(self, usage: Usage) -> impl Ord {
         Reverse((self.of(usage), usage.figures()))
     }
 }
@@ -78,7 +78,7 @@ impl Sums {
     }
 }
 
-pub fn remainder(total: Usage, rows: impl Iterator<Item = Usage>) -> Usage {
+fn remainder(total: Usage, rows: impl Iterator<Item = Usage>) -> Usage {
     rows.fold(total, Usage::saturating_sub)
 }
 
