@@ -10,6 +10,11 @@ use crate::options::LEADER_LEASE_MS;
 
 /// Maximum number of kept changes. Each status contains all of them, and the log has the earlier ones.
 const KEPT_MAX: usize = 10;
+/// The time in which a successor takes over. It needs a few flushes and round trips.
+const HAND_OVER_MS: u64 = 3_000;
+/// The time after a failed hand-over in which an election counts as its consequence. The leader may continue after the
+/// failure, so a later election has another cause.
+const FAILED_HAND_OVER_MS: u64 = 30_000;
 
 /// Why a leader hands over. Members exchange these numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,11 +81,19 @@ enum End {
     Unknown,
 }
 
+#[derive(Clone, Copy)]
+struct HandOver {
+    /// The term that it is meant to end.
+    term: u64,
+    motive: Motive,
+    time_ms: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct LeaderChanges {
     last: Option<Tenure>,
-    /// The last hand-over, with the term that it ends.
-    hand_over: Option<(u64, Motive)>,
+    /// The last hand-over that was begun.
+    hand_over: Option<HandOver>,
     recent: VecDeque<LeaderChange>,
 }
 
@@ -90,8 +103,8 @@ impl LeaderChanges {
         self.last = leader.map(|leader| Tenure { term, leader, is_stored: true, end: None });
     }
 
-    pub(crate) fn on_hand_over(&mut self, term: u64, motive: Motive) {
-        self.hand_over = Some((term, motive));
+    pub(crate) fn on_hand_over(&mut self, term: u64, motive: Motive, time_ms: u64) {
+        self.hand_over = Some(HandOver { term, motive, time_ms });
     }
 
     /// Returns the change, if `seen` shows a new leader. `me` is the name of this member.
@@ -109,7 +122,7 @@ impl LeaderChanges {
             });
         }
         let (term, time_ms, leader) = (seen.term, seen.time_ms, seen.leader?);
-        let (certainty, reason) = self.explain(me, &leader);
+        let (certainty, reason) = self.explain(me, &leader, term, time_ms);
         let previous =
             self.last.replace(Tenure { term, leader: leader.clone(), is_stored: false, end: None });
         let previous = previous.map(|previous| previous.leader);
@@ -125,16 +138,26 @@ impl LeaderChanges {
     }
 
     /// Returns the certainty and the reason. The winner ranks first, because another member may have missed whole terms.
-    fn explain(&self, me: &str, winner: &str) -> (u8, String) {
+    fn explain(&self, me: &str, winner: &str, won_term: u64, time_ms: u64) -> (u8, String) {
         let of_winner = u8::from(me == winner);
         let Some(Tenure { term, leader, end, .. }) = &self.last else {
             return (of_winner, format!("{me} had started, and knew no earlier leader"));
         };
-        match (self.hand_over.filter(|(ended, _)| ended == term), end.unwrap_or(End::Unknown)) {
-            (Some((_, motive)), _) => {
+        let hand_over = self.hand_over.filter(|begun| begun.term == *term);
+        let hand_over = hand_over.map(|begun| (begun.motive, time_ms.saturating_sub(begun.time_ms)));
+        match (hand_over, end.unwrap_or(End::Unknown)) {
+            // A successor is another member, and wins the very next term.
+            (Some((motive, ..=HAND_OVER_MS)), _) if won_term == term + 1 && winner != leader => {
                 let certainty = if motive == Motive::Unstated { 4 } else { 5 + 2 * of_winner };
                 (certainty, format!("{leader} handed over {}", motive.text()))
             }
+            // Another member may have seen the successor lead, and its report ranks higher.
+            (Some((_, ms @ ..=FAILED_HAND_OVER_MS)), _) => (
+                3,
+                format!(
+                    "{me} saw no successor take over from {leader} in time, and an election ended after {ms} ms"
+                ),
+            ),
             (_, End::BeforeStart) if leader == me => {
                 (2 + 4 * of_winner, format!("{me} had led until its restart"))
             }
@@ -167,7 +190,7 @@ mod tests {
     fn each_change_has_the_reason_that_this_member_has_seen() {
         let mut changes = LeaderChanges::default();
         changes.on_start(seen(1, Some("a"), None));
-        changes.on_hand_over(4, Motive::decode(&[Motive::Shutdown as u8]));
+        changes.on_hand_over(4, Motive::decode(&[Motive::Shutdown as u8]), 0);
         for (term, leader, silent_ms, reason) in [
             (1, Some("a"), None, None),
             (2, Some("b"), None, Some("a had led before the restart of me")),
@@ -186,5 +209,22 @@ mod tests {
         }
         (8..100).for_each(|term| drop(changes.on_vote("me", seen(term, Some("a"), None))));
         assert_eq!((changes.recent().len(), changes.recent()[0].term), (KEPT_MAX, 99));
+    }
+
+    #[test]
+    fn a_hand_over_explains_only_the_election_of_its_successor() {
+        for (term, winner, time_ms, reason) in [
+            (3, "b", 40, "a handed over"),
+            (4, "me", 900, "me saw no successor"),
+            (3, "a", 900, "me saw no successor"),
+            (3, "b", 4_500, "me saw no successor"),
+            (3, "b", 600_000, "me heard nothing from a"),
+        ] {
+            let mut changes = LeaderChanges::default();
+            changes.on_vote("me", seen(2, Some("a"), None));
+            changes.on_hand_over(2, Motive::Shutdown, 0);
+            let change = changes.on_vote("me", Sighting { time_ms, ..seen(term, Some(winner), Some(500)) });
+            assert!(change.as_ref().is_some_and(|change| change.reason.starts_with(reason)), "{change:?}");
+        }
     }
 }

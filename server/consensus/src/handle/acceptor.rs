@@ -237,9 +237,10 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     /// Records that the leader of `term` hands over, and the motive if one follows its request.
     async fn receive_motive(&self, term: u64, stream: &mut FrameStream) {
-        self.core.leader_changes.lock().on_hand_over(term, Motive::Unstated);
+        let time_ms = self.core.clock.wall_ms().unsigned_abs();
+        self.core.leader_changes.lock().on_hand_over(term, Motive::Unstated, time_ms);
         if let Ok(Some(frame)) = R::timeout(END_DEADLINE, stream.incoming.recv()).await {
-            self.core.leader_changes.lock().on_hand_over(term, Motive::decode(&frame));
+            self.core.leader_changes.lock().on_hand_over(term, Motive::decode(&frame), time_ms);
         }
     }
 

@@ -34,7 +34,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         *self.core.leader_round_trip.lock() = round_trip;
         let (me, mut metrics) = (self.core.member.id().0, self.core.watch_server());
         let term = metrics.borrow_watched().vote.leader_id.term;
-        self.core.leader_changes.lock().on_hand_over(term, motive);
+        self.core.leader_changes.lock().on_hand_over(term, motive, self.core.clock.wall_ms().unsigned_abs());
         self.core.followers.lock().motive = motive;
         let limit_ms = self.core.flushes.timeouts().transfer_ms() + round_trip.transfer_ms();
         let moved = R::timeout(Duration::from_millis(limit_ms), async {
