@@ -1,4 +1,7 @@
-//! Tests the values of the chart `zke` without the operator, with Helm alone.
+//! Tests the values of the chart `zke` with Helm alone, mostly without the operator.
+
+mod manual;
+mod numbers;
 
 use std::fs;
 
@@ -17,6 +20,18 @@ fn render(flags: &[&str]) -> Result<String> {
         .arg(checkout.path("charts/zke"))
         .args(flags)
         .output()
+}
+
+/// Returns the warnings of a rendering.
+fn warnings(rendered: &str) -> Result<Vec<String>> {
+    let Some(text) = rendered.split("\n---").find(|text| text.contains("zkensemble.dev/chart-warnings"))
+    else {
+        return Ok(Vec::new());
+    };
+    let object: Value = serde_saphyr::from_str(text)?;
+    let lines =
+        object["metadata"]["annotations"]["zkensemble.dev/chart-warnings"].as_str().context("no text")?;
+    Ok(lines.lines().map(str::to_owned).collect())
 }
 
 fn object(values: &str, kind: &str) -> Result<Value> {

@@ -100,3 +100,24 @@ variables:
   ZOO_TLS_CLIENT_AUTH: ssl.clientAuth
 
 words: [conf, cons, crst, dirs, dump, envi, gtmk, hash, isro, mntr, ruok, srst, srvr, stat, stmk, wchc, wchp, wchs]
+
+# The forms of numbers. Helm would read a leading zero as the sign of an octal number.
+forms:
+  whole: {pattern: '[+]?(0|[1-9][0-9]{0,17})', advice: a whole number}
+  setting: {pattern: '[-+]?[0-9]{1,18}', advice: a whole number}
+  bytes: {pattern: '[+]?[0-9]{1,10}|0[xX][0-9a-fA-F]{1,8}', advice: a number of bytes}
+  ticks: {pattern: '0|[1-9][0-9]{0,8}', advice: a whole number, isLeftOut: true}
+  connections: {pattern: '[+]?(0|[1-9][0-9]{0,4}|100000)|-[1-9][0-9]*', advice: a whole number up to 100000}
+  duration: {pattern: '[+]?([0-9]+|([0-9]+([.][0-9]+)?(ms|s|m|h))+)', advice: 'milliseconds, or a number with ms, s, m or h'}
+  timeout: {pattern: '-1|[+]?([0-9]+|([0-9]+([.][0-9]+)?(ms|s|m|h))+)', advice: 'milliseconds, or a number with ms, s, m or h'}
+  size: {pattern: '[0-9]+([.][0-9]+)?([KMGTPE]i|[kMGTPE]|[eE][0-9]+)?', advice: a size such as 8Gi}
+# The forms of the keys above that are numbers.
+numbers: {tickTime: duration, maxSessionTimeout: timeout, maxClientCnxns: connections, syncLimit: ticks,
+  fsync.warningthresholdms: ticks, jute.maxbuffer: bytes, minSessionTimeout: setting, maxCnxns: setting, snapCount: setting,
+  snapSizeLimitInKb: setting, globalOutstandingLimit: setting, znode.container.checkIntervalMs: setting}
+# What is in effect for a key that the chart leaves out.
+unset: {tickTime: 2s, maxSessionTimeout: 20 ticks, syncLimit: "5", fsync.warningthresholdms: "1000", snapCount: the default}
+# The forms of the values that the chart passes on unchanged.
+passed: {service.ports.client: whole, service.ports.tls: whole, service.nodePorts.client: whole, service.nodePorts.tls: whole,
+  service.nodePorts.clientTls: whole, metrics.service.port: whole, backup.keepLast: whole, persistence.size: size,
+  persistence.dataLogDir.size: size, backup.persistence.size: size}

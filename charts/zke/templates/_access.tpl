@@ -106,7 +106,7 @@ service.port: clients that use the names of pods or the headless Service need po
 {{- if and .values.metrics.enabled ($monitor).enabled }}
   {{- $labels := merge dict ($monitor.additionalLabels | default dict) ($monitor.selector | default dict) .values.commonLabels }}
   {{- if and $monitor.interval (not (regexMatch "^([1-9]s|[1-5][0-9]s|60s|1m)$" (toString $monitor.interval))) }}
-metrics.serviceMonitor.interval is ignored: the alerts need 1s to 60s.
+metrics.serviceMonitor.interval is ignored: the alerts need 1s to 60s. The value in effect is 30s.
     {{- $_ := unset $monitor "interval" }}
   {{- end }}
   {{- $_ := set .spec "monitoring" (dict "podMonitor" (dict "enabled" true "interval" $monitor.interval "labels" $labels)) }}

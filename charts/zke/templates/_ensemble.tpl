@@ -126,6 +126,8 @@ persistence.enabled is false, but members need volumes: claims are created, and 
 {{- end }}
 {{- $ticks := toJson .values.syncLimit | trimAll "\"" }}
 {{- if not (has $ticks (list "null" "")) }}{{ $_ := set $settings "syncLimit" $ticks }}{{ end }}
+{{- /* Each source that sets a key also records it here, for "zke.spec.numbers". */}}
+{{- $written := merge .written (pick .values "tickTime" "maxSessionTimeout" "maxClientCnxns" "snapCount" "syncLimit") }}
 {{- $flags := dict "jvmFlags" .values.jvmFlags }}
 {{- /* Bitnami's image writes these keys into zoo.cfg, which overrides -D options. */}}
 {{- $inFile := has ((.values.tls).client).auth (list "want" "need") | ternary (list "ssl.clientAuth") list }}
@@ -138,6 +140,7 @@ extraEnvVars: {{ .name }} is ignored, as by the servers of Bitnami's image: use 
   {{- else if not (hasPrefix "ZOO_" .name) }}
   {{- else if and (has $key $.table.keys) .value }}
     {{- $_ := set $settings $key (toString .value) }}
+    {{- $_ := set $written $key (toString .value) }}
     {{- $inFile = append $inFile $key }}
   {{- else }}
     {{- include "zke.refuseLostSecurity" (list $ "extraEnvVars" .name .value) }}
@@ -167,16 +170,14 @@ extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spe
 {{ $source }}: {{ trim $line._0 }} is ignored, as in ZooKeeper, because its prefix is wrong or missing. To use it, write {{ $name }}.
     {{- else }}
       {{- $_ := set $settings $key $value }}
+      {{- $_ := set $written $key $value }}
     {{- end }}
   {{- end }}
 {{- end }}
 {{- /* A line with the default of zkd would restart the members without an effect. */}}
 {{- range $key, $default := dict "syncLimit" "5" "fsync.warningthresholdms" "1000" }}
   {{- $value := get $settings $key | default $default }}
-  {{- if eq $value $default }}
-    {{- $_ := unset $settings $key }}
-  {{- else if not (regexMatch "^(0|[1-9][0-9]{0,8})$" $value) }}
-{{ $key }} is ignored: write a whole number.
+  {{- if or (eq $value $default) (not (regexMatch (printf "^(%s)$" $.table.forms.ticks.pattern) $value)) }}
     {{- $_ := unset $settings $key }}
   {{- end }}
 {{- end }}
@@ -184,6 +185,11 @@ extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spe
 {{- $words := list }}
 {{- $asked := get $settings "4lw.commands.whitelist" | nospace | splitList "," }}
 {{- range .table.words }}{{ if or (has . $asked) (has "*" $asked) }}{{ $words = append $words . }}{{ end }}{{ end }}
+{{- range get $settings "4lw.commands.whitelist" | splitList "," }}
+  {{- if not (or (has "*" $asked) (has (nospace .) (append $words ""))) }}
+fourlwCommandsWhitelist: {{ trim . | toJson }} is ignored: write ZooKeeper's four-letter words in lower case, with commas between them. The list in effect is {{ ($.own.server).fourLetterWords | default $words | default (list "srvr") | join ", " }}.
+  {{- end }}
+{{- end }}
 {{- $level := .values.logLevel | default "info" | lower }}
 {{- $level = get (dict "all" "trace" "fatal" "error" "off" "error" "warning" "warn") $level | default $level }}
 {{- $server := dict "fourLetterWords" $words "logging" (dict "level" $level) }}

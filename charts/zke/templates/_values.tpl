@@ -63,7 +63,7 @@ Each part changes `.spec`, and prints one line for each warning.
 {{- define "zke.translation" -}}
 {{- $table := .Files.Get "files/bitnami.yaml" | fromYaml }}
 {{- $own := (.Values.ensemble).spec | default dict | deepCopy }}
-{{- $context := dict "root" . "values" (include "zke.values" . | fromJson) "table" $table "own" $own "spec" (dict "auth" dict) "usesOperator" (include "zke.usesOperator" .) }}
+{{- $context := dict "root" . "values" (include "zke.values" . | fromJson) "table" $table "own" $own "spec" (dict "auth" dict) "written" dict "usesOperator" (include "zke.usesOperator" .) }}
 {{- $lines := "" }}
 {{- $parts := list "members" "image" "storage" "data" "server" "auth" "tls" "network" "scheduling" "pods" }}
 {{- if not $context.usesOperator }}
@@ -80,7 +80,9 @@ Each part changes `.spec`, and prints one line for each warning.
 {{- end }}
 {{- $lines = print $lines (include "zke.unused" (list $table "" .Values)) }}
 {{- include "zke.compact" $context.spec }}
-{{- dict "spec" (mergeOverwrite $context.spec $own) "warnings" (splitList "\n" $lines | compact | uniq) | toJson }}
+{{- $_ := set $context "spec" (mergeOverwrite $context.spec $own) }}
+{{- $lines = print $lines (include "zke.spec.numbers" $context) }}
+{{- dict "spec" $context.spec "warnings" (splitList "\n" $lines | compact | uniq) | toJson }}
 {{- end }}
 
 {{/* Removes the empty fields of a map. */}}
