@@ -77,6 +77,10 @@ impl Variables {
         settings.add_environment(self.0.clone().into_iter());
         if has_file {
             others.beside_file(&file).add_to(settings);
+            if self.get(CONFLUENT_SERVERS).is_some() {
+                let origin = Origin::Variable { name: CONFLUENT_SERVERS.to_owned() };
+                settings.add_warning(&origin, &format!("it has no effect: {} exists", file.display()));
+            }
         } else {
             self.add_port(settings);
             others.add_to(settings);
@@ -424,6 +428,7 @@ mod tests {
             ("ZOOKEEPER_CLIENT_PORT=7", "ZOO_PORT=2181", &[][..]),
             ("ZOOKEEPER_CLIENT_PORT=7", SERVERS, &[]),
             ("ZOOKEEPER_MAX_CLIENT_CNXNS=7", "", &file),
+            ("ZOOKEEPER_SERVERS=a:1:2;b:1:2", "", &file),
             ("ZOOKEEPER_TICK_TIME=2s", "", &[]),
             ("ZOO_PORT_NUMBER=none", "", &[]),
             ("ZOOKEEPER_SKIP_ACL=yes", "", &[]),
