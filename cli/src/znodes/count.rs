@@ -61,6 +61,11 @@ pub async fn largest(
                 let leaves = list(tree, &path).await?.into_iter();
                 open.extend(leaves.map(|path| subtree(1, path, depth + 1)));
             }
+            Kind::Children(children) if nodes == 1 => {
+                output::note(&format!(
+                    "The {children} children of {path} are not shown. They have no children."
+                ));
+            }
             Kind::Children(children) if children <= budget => {
                 budget -= children;
                 let paths = list(tree, &path).await?;
