@@ -104,9 +104,10 @@ fn servers_with_separate_trees_wait_and_keep_them_until_one_is_chosen() {
     for member in [0, 2] {
         assert_eq!(run_alone(&mut members[member], "", |client| read(client, "/own")), member.to_string());
         let data = members[member].data().to_owned();
-        fs::rename(&data, data.with_extension("old")).unwrap();
+        let myid = fs::read(data.join("myid")).unwrap();
+        fs::remove_dir_all(&data).unwrap();
         fs::create_dir(&data).unwrap();
-        fs::copy(data.with_extension("old").join("myid"), data.join("myid")).unwrap();
+        fs::write(data.join("myid"), myid).unwrap();
     }
     members.start_all().unwrap();
     assert_eq!(read(&mut Raw::connect(members.client(0)).0, "/own"), "1");
