@@ -1,4 +1,4 @@
-//! `du --count-only`: finds the subtrees with the most znodes. The server counts them, and the number of requests is
+//! `zke du --count-only`: finds the subtrees with the most znodes. The server counts them, and the number of requests is
 //! bounded for any tree.
 //!
 //! A child has fewer znodes than its parent, so the search takes the largest subtree first. It looks into a directory
@@ -72,8 +72,8 @@ pub async fn largest(
                 open.extend(count(tree, &paths, depth + 1, &mut hidden).await?);
             }
             Kind::Children(children) => output::note(&format!(
-                "The {children} children of {path} are not shown. Each has at most {}: to compare them, run zke du \
-                 --sort nodes for that path.",
+                "The {children} children of {path} are not shown. Each has at most {}: to compare them, run \
+                 zke du --sort nodes for that path.",
                 counted(nodes, "znode")
             )),
         }

@@ -97,7 +97,7 @@ pub fn survivor_after_stop<'a>(
     let best = survivor(candidates, voters)?;
     if best.data.ensemble_id != earlier.data.ensemble_id || rank(&best.data) < rank(&earlier.data) {
         return Err(Exit::Conflict.because(format!(
-            "after the stop, no volume has the data that {} had before: compare the volumes again with --dry-run",
+            "after the stop, no volume has the data that {} had before: compare the volumes again with zke recover --dry-run",
             earlier.member
         )));
     }
