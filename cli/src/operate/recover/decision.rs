@@ -47,7 +47,7 @@ pub fn expect_no_service(members: &[Sighting]) -> Result<()> {
     let exit = if *exit == Exit::Denied { Exit::Denied } else { Exit::Unavailable };
     Err(exit.because(format!(
         "nothing was changed, because {member} runs and may still serve, but cannot be asked: {why}. Repeat the command when \
-         zke status reaches it. If its node is lost for good, run `kubectl delete pod {member} --force` first"
+         zke status reaches it. If its node will not return, run `kubectl delete pod {member} --force` first"
     )))
 }
 
