@@ -156,3 +156,67 @@ fn a_recursive_delete_continues_past_a_queue_that_is_refilled() -> Result<()> {
     ensure!(shell.run("zke ls /app")?.trim() == "queue");
     Ok(())
 }
+
+#[test]
+fn a_clean_up_spares_a_lock_that_is_free_at_the_moment() -> Result<()> {
+    let (servers, shell) = single_server("")?;
+    let (mut client, _) = Raw::connect(servers[0].address);
+    for path in ["/app", "/app/lock", "/app/unused", "/app/lock/turn"] {
+        ensure!(client.call(raw::create(path, "", 0)).is_ok());
+    }
+    ensure!(client.call(raw::delete("/app/lock/turn")).is_ok());
+    let clean = "sleep 0.01; zke rm -r /app --older-than 1ms";
+    let said = ["deleted 1 znode; spared 1 subtree of unproven age", "unproven /app/lock", "zke rm -r PATH"];
+    ensure!(!shell.expect(clean, &said)?.contains("[exit"));
+    ensure!(shell.json("zke rm -r /app --older-than 1ms")?["unproven"] == 1);
+    shell.expect(&format!("zke create /app/mark; {clean}"), &["deleted 2 znodes\n"]).map(drop)
+}
+
+#[test]
+fn the_search_for_large_subtrees_does_not_visit_each_child() -> Result<()> {
+    let (servers, shell) = single_server("")?;
+    let (mut client, _) = Raw::connect(servers[0].address);
+    let mut paths = vec!["/t".to_owned()];
+    for (name, children, is_nested) in
+        [("flat", 1_500, false), ("nested", 1_100, true), ("small", 900, false)]
+    {
+        paths.push(format!("/t/{name}"));
+        for child in (0..children).map(|number| format!("/t/{name}/{number}")) {
+            paths
+                .extend([Some(child.clone()), is_nested.then(|| format!("{child}/x"))].into_iter().flatten());
+        }
+    }
+    for batch in paths.chunks(500) {
+        ensure!(
+            client
+                .call(Request::Multi { ops: batch.iter().map(|path| raw::create(path, "", 0)).collect() })
+                .is_ok()
+        );
+    }
+    let received = || -> Result<u64> {
+        let srvr = servers[0].say("srvr");
+        Ok(srvr.lines().find_map(|line| line.strip_prefix("Received: ")).unwrap_or_default().parse()?)
+    };
+    let before = received()?;
+    let rows = "4604    /t\n2201    /t/nested\n1501    /t/flat\n901     /t/small\n1       /t/small/0\n";
+    let notes = ["1100 children of /t/nested are not shown", "1500 children of /t/flat are not shown"];
+    shell.expect("zke du /t --count-only --depth 3", &[rows, notes[0], notes[1]])?;
+    let requests = received()? - before;
+    ensure!(requests < 50, "{requests} requests");
+    Ok(())
+}
+
+#[test]
+fn top_and_sessions_name_the_members_that_hide_their_clients() -> Result<()> {
+    let servers =
+        Ensemble::start(&zkd()?, &format!("{SETTINGS}\n4lw.commands.whitelist=srvr,mntr,ruok,isro"))?;
+    let shell = Shell::new("", &format!("--hosts {}", servers.hosts()))?;
+    let _clients = [holder(servers[0].address, "/a")?, holder(servers[2].address, "/b")?];
+    let local = format!("zke --data-dir {}", servers[0].data().display());
+    let advice = "repeat this command on server.2, server.3";
+    shell.eventually(&format!("{local} top | tr -s ' '"), &["- - (all others)", advice])?;
+    let said = shell.expect(&format!("{local} sessions"), &[advice])?;
+    ensure!(!said.contains("Start all servers"), "{said}");
+    shell.expect("zke -u super:wrong sessions", &["check the name and the password", "[exit 4]"])?;
+    shell.expect(&format!("command {local} top"), &["at least "]).map(drop)
+}
