@@ -66,6 +66,12 @@ fn no_seed_leaves_a_client_connected_to_a_hanging_member() {
 }
 
 #[test]
+fn a_late_answer_to_a_killed_leader_costs_no_voter_its_turn() {
+    let findings = Scenario::Hangs.run(612).findings;
+    assert!(findings.is_empty(), "{findings:?}");
+}
+
+#[test]
 fn no_seed_loses_a_write_in_a_swap_or_on_the_way_back() {
     run_all(Scenario::Swap, 6);
 }
