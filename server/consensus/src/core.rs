@@ -12,6 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, LinearizerOption, Raft, RaftState};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+use zke_tree::MemberId;
 
 use crate::leader_changes::LeaderChanges;
 use crate::member::Member;
@@ -157,6 +158,11 @@ impl<R: AsyncRuntime> Core<R> {
         let metrics = metrics.borrow_watched();
         let first = metrics.local_committed.map_or(0, |log_id| log_id.index + 1);
         (Some(first) <= metrics.last_log_index).then_some(first)
+    }
+
+    /// Returns the name of a member, or its id if the membership lacks it.
+    pub(crate) fn name_of(&self, id: u64) -> String {
+        self.membership().get_node(&id).map_or_else(|| MemberId(id).to_string(), |node| node.name.clone())
     }
 
     /// Whether Raft waits for the disk to save the vote of a later term. Until then, it reports its former role and leader.

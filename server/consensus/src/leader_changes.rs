@@ -10,11 +10,9 @@ use crate::options::LEADER_LEASE_MS;
 
 /// Maximum number of kept changes. Each status contains all of them, and the log has the earlier ones.
 const KEPT_MAX: usize = 10;
-/// The time in which a successor takes over. It needs a few flushes and round trips.
-const HAND_OVER_MS: u64 = 3_000;
-/// The time after a failed hand-over in which an election counts as its consequence. The leader may continue after the
-/// failure, so a later election has another cause.
-const FAILED_HAND_OVER_MS: u64 = 30_000;
+/// The time after a hand-over in which an election counts as its consequence. The leader may continue after a failed
+/// one, so a later election has another cause.
+const HAND_OVER_MS: u64 = 30_000;
 
 /// Why a leader hands over. Members exchange these numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,12 +79,14 @@ enum End {
     Unknown,
 }
 
-#[derive(Clone, Copy)]
-struct HandOver {
+#[derive(Clone)]
+pub(crate) struct HandOver {
     /// The term that it is meant to end.
-    term: u64,
-    motive: Motive,
-    time_ms: u64,
+    pub term: u64,
+    /// The name of the member that is meant to win the next term.
+    pub successor: String,
+    pub motive: Motive,
+    pub time_ms: u64,
 }
 
 #[derive(Default)]
@@ -103,8 +103,8 @@ impl LeaderChanges {
         self.last = leader.map(|leader| Tenure { term, leader, is_stored: true, end: None });
     }
 
-    pub(crate) fn on_hand_over(&mut self, term: u64, motive: Motive, time_ms: u64) {
-        self.hand_over = Some(HandOver { term, motive, time_ms });
+    pub(crate) fn on_hand_over(&mut self, begun: HandOver) {
+        self.hand_over = Some(begun);
     }
 
     /// Returns the change, if `seen` shows a new leader. `me` is the name of this member.
@@ -143,20 +143,19 @@ impl LeaderChanges {
         let Some(Tenure { term, leader, end, .. }) = &self.last else {
             return (of_winner, format!("{me} had started, and knew no earlier leader"));
         };
-        let hand_over = self.hand_over.filter(|begun| begun.term == *term);
-        let hand_over = hand_over.map(|begun| (begun.motive, time_ms.saturating_sub(begun.time_ms)));
+        let hand_over = self.hand_over.as_ref().filter(|begun| begun.term == *term);
+        let hand_over = hand_over.map(|begun| (begun, time_ms.saturating_sub(begun.time_ms)));
         match (hand_over, end.unwrap_or(End::Unknown)) {
-            // A successor is another member, and wins the very next term.
-            (Some((motive, ..=HAND_OVER_MS)), _) if won_term == term + 1 && winner != leader => {
-                let certainty = if motive == Motive::Unstated { 4 } else { 5 + 2 * of_winner };
+            (Some((HandOver { successor, motive, .. }, ..=HAND_OVER_MS)), _)
+                if won_term == term + 1 && winner == successor =>
+            {
+                let certainty = if *motive == Motive::Unstated { 4 } else { 5 + 2 * of_winner };
                 (certainty, format!("{leader} handed over {}", motive.text()))
             }
             // Another member may have seen the successor lead, and its report ranks higher.
-            (Some((_, ms @ ..=FAILED_HAND_OVER_MS)), _) => (
+            (Some((_, ms @ ..=HAND_OVER_MS)), _) => (
                 3,
-                format!(
-                    "{me} saw no successor take over from {leader} in time, and an election ended after {ms} ms"
-                ),
+                format!("{me} saw no successor take over from {leader}, and an election ended after {ms} ms"),
             ),
             (_, End::BeforeStart) if leader == me => {
                 (2 + 4 * of_winner, format!("{me} had led until its restart"))
@@ -186,11 +185,15 @@ mod tests {
         Sighting { term, leader: leader.map(str::to_owned), silent_ms, time_ms: 0 }
     }
 
+    fn hand_over(term: u64, successor: &str, motive: Motive) -> HandOver {
+        HandOver { term, successor: successor.to_owned(), motive, time_ms: 0 }
+    }
+
     #[test]
     fn each_change_has_the_reason_that_this_member_has_seen() {
         let mut changes = LeaderChanges::default();
         changes.on_start(seen(1, Some("a"), None));
-        changes.on_hand_over(4, Motive::decode(&[Motive::Shutdown as u8]), 0);
+        changes.on_hand_over(hand_over(4, "me", Motive::decode(&[Motive::Shutdown as u8])));
         for (term, leader, silent_ms, reason) in [
             (1, Some("a"), None, None),
             (2, Some("b"), None, Some("a had led before the restart of me")),
@@ -217,12 +220,14 @@ mod tests {
             (3, "b", 40, "a handed over"),
             (4, "me", 900, "me saw no successor"),
             (3, "a", 900, "me saw no successor"),
-            (3, "b", 4_500, "me saw no successor"),
+            (3, "me", 900, "me saw no successor"),
+            // A slow disk delays the news.
+            (3, "b", 4_500, "a handed over"),
             (3, "b", 600_000, "me heard nothing from a"),
         ] {
             let mut changes = LeaderChanges::default();
             changes.on_vote("me", seen(2, Some("a"), None));
-            changes.on_hand_over(2, Motive::Shutdown, 0);
+            changes.on_hand_over(hand_over(2, "b", Motive::Shutdown));
             let change = changes.on_vote("me", Sighting { time_ms, ..seen(term, Some(winner), Some(500)) });
             assert!(change.as_ref().is_some_and(|change| change.reason.starts_with(reason)), "{change:?}");
         }

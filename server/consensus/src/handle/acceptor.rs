@@ -21,7 +21,7 @@ use super::raft_thread::RaftThread;
 use crate::core::Core;
 use crate::disk_health::EnsembleDisks;
 use crate::history::History;
-use crate::leader_changes::Motive;
+use crate::leader_changes::{HandOver, Motive};
 use crate::leadership::Leadership;
 use crate::link::serving::ServingState;
 use crate::log_queue::{LogQueue, Need};
@@ -266,7 +266,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
             _ => {
                 let request = codec::decode_transfer(request).map_err(io::Error::other)?;
                 expect_own(request.from_leader(), from)?;
-                let motive = self.receive_motive(request.from_leader().leader_id.term, &mut stream);
+                let (term, to) = (request.from_leader().leader_id.term, *request.to_node_id());
+                let motive = self.receive_motive(term, to, &mut stream);
                 let ((), response) = futures::join!(motive, self.core.raft.handle_transfer_leader(request));
                 codec::encode_transfer_response(&response.map_err(io::Error::other)?)
             }
@@ -275,12 +276,16 @@ impl<R: AsyncRuntime> Acceptor<R> {
         Ok(())
     }
 
-    /// Records that the leader of `term` hands over, and the motive if one follows its request.
-    async fn receive_motive(&self, term: u64, stream: &mut FrameStream) {
-        let time_ms = self.core.clock.wall_ms().unsigned_abs();
-        self.core.leader_changes.lock().on_hand_over(term, Motive::Unstated, time_ms);
+    /// Records that the leader of `term` hands over to `to`, and the motive if one follows its request.
+    async fn receive_motive(&self, term: u64, to: u64, stream: &mut FrameStream) {
+        let (successor, time_ms) = (self.core.name_of(to), self.core.clock.wall_ms().unsigned_abs());
+        let begun = HandOver { term, successor, motive: Motive::Unstated, time_ms };
+        self.core.leader_changes.lock().on_hand_over(begun.clone());
         if let Ok(Some(frame)) = R::timeout(END_DEADLINE, stream.incoming.recv()).await {
-            self.core.leader_changes.lock().on_hand_over(term, Motive::decode(&frame), time_ms);
+            self.core
+                .leader_changes
+                .lock()
+                .on_hand_over(HandOver { motive: Motive::decode(&frame), ..begun });
         }
     }
 

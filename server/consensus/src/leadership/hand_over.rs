@@ -11,7 +11,7 @@ use zke_tree::MemberId;
 use super::Leadership;
 use super::succession::{self, Reason, TRIED_MS, View, Voter};
 use crate::admin_error::{AdminError, failed, precondition};
-use crate::leader_changes::Motive;
+use crate::leader_changes::{HandOver, Motive};
 use crate::raft::round_trip::RoundTrip;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::clock::to_ms;
@@ -29,12 +29,13 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.hold(true);
         let _holding = Holding(self);
         let (to, round_trip) = self.wait_for_successor(reason).await?;
-        self.note_transfer(reason, MemberId(to));
+        self.note_transfer(reason, to);
         // As a follower, this member must give the successor the time for its election.
         *self.core.leader_round_trip.lock() = round_trip;
         let (me, mut metrics) = (self.core.member.id().0, self.core.watch_server());
         let term = metrics.borrow_watched().vote.leader_id.term;
-        self.core.leader_changes.lock().on_hand_over(term, motive, self.core.clock.wall_ms().unsigned_abs());
+        let (successor, time_ms) = (self.core.name_of(to), self.core.clock.wall_ms().unsigned_abs());
+        self.core.leader_changes.lock().on_hand_over(HandOver { term, successor, motive, time_ms });
         self.core.followers.lock().motive = motive;
         let limit_ms = self.core.flushes.timeouts().transfer_ms() + round_trip.transfer_ms();
         let moved = R::timeout(Duration::from_millis(limit_ms), async {
@@ -64,7 +65,8 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     /// Logs a hand-over that a fault has caused, and records that its successor was tried.
-    fn note_transfer(&self, reason: Reason, to: MemberId) {
+    fn note_transfer(&self, reason: Reason, id: u64) {
+        let to = self.core.name_of(id);
         match reason {
             Reason::Requested(_) => return,
             Reason::LowOnSpace => {
@@ -78,13 +80,17 @@ impl<R: AsyncRuntime> Leadership<R> {
             Reason::Stalled => {
                 tracing::warn!(%to, "handing leadership over because writes or disk flushes are stalled")
             }
+            Reason::HungDisk if self.log_queue.is_full() => tracing::error!(
+                %to,
+                "a disk flush is taking too long, and the queue of writes is full; trying to hand over leadership"
+            ),
             Reason::HungDisk => {
                 tracing::error!(%to, "a disk flush is taking too long; trying to hand over leadership")
             }
         }
         let mut tried = self.tried.lock();
         tried.retain(|_, at| to_ms(at.elapsed()) < TRIED_MS);
-        tried.insert(to.0, R::Instant::now());
+        tried.insert(id, R::Instant::now());
     }
 
     /// Collects the input of [`succession`]. Returns `None` if this member does not lead.

@@ -18,6 +18,7 @@ use crate::membership::swap::Swap;
 use crate::replica::agreement::Divergence;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::latest::Latest;
+use crate::timeouts::HANG_MS_MAX;
 
 /// The time between two checks of a member that waits to serve clients, in milliseconds.
 const WAITING_REVIEW_MS: u64 = 25;
@@ -214,7 +215,10 @@ impl<R: AsyncRuntime> ServingState<R> {
         if self.lease_holds() {
             return self.core.replica.summary().is_following().then_some(NotServing::Following);
         }
-        Some(if self.has_quorum() { NotServing::Lagging } else { NotServing::NoLease })
+        // A member hears no leader while its disk hangs in a vote, so that silence says nothing about the quorum.
+        let hangs_in_vote =
+            self.core.is_leaving_term() && self.core.flushes.without_progress_ms() > HANG_MS_MAX;
+        Some(if self.has_quorum() || hangs_in_vote { NotServing::Lagging } else { NotServing::NoLease })
     }
 
     /// Whether a leader with a quorum has answered within the serving lease.

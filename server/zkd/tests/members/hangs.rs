@@ -156,6 +156,8 @@ fn reads_at_the_followers_continue_while_large_writes_fill_the_queue_of_a_slow_l
     assert!(longest.iter().all(|wait| *wait < Duration::from_secs(1)), "reads have waited for {longest:?}");
     let written_mb = writes.into_inner() * WRITE_BYTES / 1_000_000;
     assert!(written_mb >= 60, "only {written_mb} MB were written\n{}", members.last_log_lines());
-    assert!(members[slow].log().contains("trying to hand over leadership"));
+    let log = members[slow].log();
+    assert!(log.contains("the queue of writes is full; trying to hand over leadership to=server."), "{log}");
+    assert!(log.contains("handed over because") && !log.contains("quorum may be lost"), "{log}");
     assert!(!faulty.reports_leading(slow) && faulty.is_live(slow));
 }
