@@ -77,8 +77,9 @@ impl Variables {
         settings.add_environment(self.0.clone().into_iter());
         if has_file {
             others.beside_file(&file).add_to(settings);
-            if self.get(CONFLUENT_SERVERS).is_some() {
-                let origin = Origin::Variable { name: CONFLUENT_SERVERS.to_owned() };
+            for name in ["ZOO_SERVERS", CONFLUENT_SERVERS].into_iter().filter(|name| self.get(name).is_some())
+            {
+                let origin = Origin::Variable { name: name.to_owned() };
                 settings.add_warning(&origin, &format!("it has no effect: {} exists", file.display()));
             }
         } else {
@@ -135,11 +136,27 @@ impl Variables {
         let list = Setting { key: name.to_owned(), value, origin: origin(name) };
         match server_lists::read(&list.value).map_err(|problem| list.refused(problem))? {
             // A single server runs alone. Only the official variable can give it a line, and with that a port.
-            List::One => settings.add_lines("ZOO_SERVERS", self.words("ZOO_SERVERS")),
+            List::One => {
+                let (lines, hosts): (Vec<_>, Vec<_>) =
+                    self.words("ZOO_SERVERS").partition(|word| word.contains('='));
+                if !hosts.is_empty() {
+                    settings.add_warning(
+                        &list.origin,
+                        "it has no effect: with one entry, this server runs alone",
+                    );
+                }
+                settings.add_lines("ZOO_SERVERS", lines);
+            }
             List::Several { settings: others, .. } if name == CONFLUENT_SERVERS && !others.is_empty() => {
                 return Err(list.refused("it may list only servers: write other settings into ZOO_CFG_EXTRA"));
             }
             List::Several { servers, settings: others } => {
+                if let Some(key) = server_lists::repeated_key(&servers) {
+                    let text = format!(
+                        "it has {key} twice, and only the last one counts: give each server its own id"
+                    );
+                    settings.add_warning(&list.origin, &text);
+                }
                 settings.add_lines(name, servers.iter().map(String::as_str).chain(others));
             }
         }
@@ -249,7 +266,7 @@ mod tests {
         assert_eq!(port(&["ZOO_STANDALONE_ENABLED=false"], &[]), 2181);
         assert_eq!(port(&[SERVERS, "ZOO_MY_ID=2"], &[]), 2182);
         assert_eq!(port(&[SERVERS, "ZOO_MY_ID=1"], &[("myid", "2\n")]), 2182);
-        assert_eq!(port(&[SERVERS], &[("zoo.cfg", "dataDir=/d\nclientPort=7")]), 7);
+        assert_eq!(port(&["ZOO_PORT=8"], &[("zoo.cfg", "dataDir=/d\nclientPort=7")]), 7);
         assert_eq!(port(&["ZOO_SERVERS=server.1=a:1:2 server.2=b:1:2", "ZOO_PORT=8"], &[]), 8);
     }
 
@@ -354,6 +371,19 @@ mod tests {
         let (config, warnings) = load(&[SERVERS, "ZOOKEEPER_SERVERS=a,b,c"], &[]).unwrap();
         assert!(matches!(config.ensemble, Ensemble::ZooCfg { servers, .. } if servers.len() == 2));
         assert!(matches!(&warnings[..], [one] if one.starts_with("ZOOKEEPER_SERVERS")), "{warnings:?}");
+    }
+
+    #[test]
+    fn a_server_that_is_left_out_causes_a_warning() {
+        let file = [("zoo.cfg", "dataDir=/d\nclientPort=7")];
+        for (variable, files, text) in [
+            (SERVERS, &file[..], "zoo.cfg exists"),
+            ("ZOO_SERVERS=a:1:2", &[], "runs alone"),
+            ("ZOO_SERVERS=server.1=a:1:2 server.2=b:1:2 server.2=c:1:2", &[], "server.2 twice"),
+        ] {
+            let warnings = load(&[variable], files).unwrap().1;
+            assert!(matches!(&warnings[..], [one] if one.contains(text)), "{variable}: {warnings:?}");
+        }
     }
 
     #[test]

@@ -29,7 +29,10 @@ pub(super) fn read(list: &str) -> Result<List<'_>, String> {
         list.split_whitespace().partition(|word| is_setting(word, has_lines));
     let entries = entries(&rest.join(" "));
     if entries.iter().all(|entry| *entry == entries[0]) && (has_lines || entries.len() < 2) {
-        return Ok(List::One);
+        return match entries.first().map_or(0, |entry| server_count(entry)) {
+            0 | 1 => Ok(List::One),
+            _ => Err(format!("one entry has several servers: separate them with spaces or commas. {FORMS}")),
+        };
     }
     let (mut servers, mut ids) = (Vec::new(), BTreeSet::new());
     for (number, entry) in (1..).zip(&entries) {
@@ -81,6 +84,30 @@ fn is_client_address(text: &str, server: &str) -> bool {
     !server.contains(';') && colons(text) < 2 && parse_port(port).is_some() && is_own_host
 }
 
+/// Counts the `server.N` keys or else the places of the form `HOST:PORT:PORT`, whatever stands between them.
+fn server_count(entry: &str) -> usize {
+    // In a line, one server may have several addresses.
+    if entry.starts_with("server.") && entry.contains('=') {
+        return entry.matches('=').count();
+    }
+    // The colons of an IPv6 address separate no ports.
+    let outside = entry.split(']').map(|part| part.split('[').next().unwrap_or_default());
+    let text = Vec::from_iter(outside).join("host");
+    let is_address = |parts: &&[&str]| {
+        parts[0].contains(|letter: char| !letter.is_ascii_digit())
+            && parse_port(parts[1]).is_some()
+            && parts[2].starts_with(|letter: char| letter.is_ascii_digit())
+    };
+    Vec::from_iter(text.split(':')).windows(3).filter(is_address).count()
+}
+
+/// Returns the first key that `server.N` lines give to two different servers.
+pub(super) fn repeated_key(lines: &[String]) -> Option<&str> {
+    let distinct = BTreeSet::from_iter(lines.iter().filter_map(|line| line.split_once('=')));
+    let mut keys = BTreeSet::new();
+    distinct.into_iter().map(|(key, _)| key).find(|key| !keys.insert(*key))
+}
+
 fn without_id(server: &str) -> (&str, Option<u64>) {
     let split = server.rsplit_once("::").and_then(|(rest, id)| Some((rest, Some(id.parse().ok()?))));
     split.unwrap_or((server, None))
@@ -120,7 +147,9 @@ mod tests {
             "a:1:2::1",
             "a:1:2;a:2181",
             "[fd::1]:1:2;2181",
+            "[fd:1:2:fd:3:4::5]:1:2",
             "server.1=a",
+            "server.1=a:1:2|b:1:2",
             "server.1=a:1:2;2181 server.1=a:1:2;2181",
             "server.1=a:1:2 clientPort=2181 ssl.keyStore.location=/server.pem",
         ] {
@@ -148,6 +177,9 @@ mod tests {
             ("zk1=a,zk2=b", "server.N="),
             ("server.1=a:1:2 server.1=b:1:2", "same id"),
             ("a:1:2::2,b:1:2", "same id"),
+            ("a:1:2|b:1:2", "several servers"),
+            ("10.0.0.1:1:210.0.0.2:1:2", "several servers"),
+            ("server.1=[fd::1]:1:2/server.2=[fd::2]:1:2", "several servers"),
         ] {
             assert!(read(list).is_err_and(|error| error.contains(why)), "{list}: {:?}", read(list));
         }
