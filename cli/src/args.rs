@@ -133,7 +133,7 @@ pub enum Command {
     Hibernate(Change),
     /// Undo suspend and hibernate
     Resume(Change),
-    /// Show which data a recovery from a lost majority would keep, and how to start it
+    /// Recover from a lost majority, or show which data a recovery would keep and how to start it
     Recover(recover::Recover),
     /// Compare all nodes, ACLs and sessions with a second copy from the followed ZooKeeper
     ///

@@ -24,13 +24,16 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
 
 /// Parses a number of bytes, with the units of Kubernetes, and with `K` for its `k`.
 pub fn size(text: &str) -> Result<i64, &'static str> {
+    let text = text.replace(' ', "");
     let text = text.trim_end_matches('B');
     // The point in 1.000 may separate thousands.
     if text
         .split_once('.')
         .is_some_and(|(_, rest)| rest != "0" && rest.bytes().all(|byte| byte.is_ascii_digit()))
     {
-        return Err("a number of bytes without a unit must be whole: write 1500 or 1.5k");
+        return Err(
+            "a number of bytes without a unit must be whole: leave out the point, or add a unit as in 1.5k",
+        );
     }
     let text = text.strip_suffix('K').map_or_else(|| text.to_owned(), |number| format!("{number}k"));
     // In Kubernetes, 10m is a hundredth of a byte.
@@ -80,7 +83,7 @@ mod tests {
     fn a_size_may_have_a_unit() {
         let sizes = ["0", "10Mi", "2kB", "10m", "-1"].map(|text| size(text).ok());
         assert_eq!(sizes, [Some(0), Some(10 << 20), Some(2_000), None, None]);
-        let sizes = ["1K", "1KB", "1KiB", "1.5K", "7.0"].map(|text| size(text).ok());
+        let sizes = ["1K", "1 KB", "1KiB", "1.5K", "7.0"].map(|text| size(text).ok());
         assert_eq!(sizes, [1_000, 1_000, 1_024, 1_500, 7].map(Some));
         for unclear in ["1.000", "1.000B", "1.5", "1,000", "1.000.000"] {
             assert!(size(unclear).is_err(), "{unclear}");

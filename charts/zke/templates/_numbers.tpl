@@ -47,6 +47,6 @@ The part of "zke.translation" that warns of numbers which cannot be read, and na
   {{- $isPassed := has $used (list $text (print $text "ms")) }}
   {{- $problem := print "cannot read " (first .) "=" (toJson $given) }}
   {{- if $form.isLeftOut }}{{ $problem = print (first .) " is ignored" }}{{ end }}
-{{ $problem }}: write {{ $form.advice }}. The value in effect is {{ $isPassed | ternary (print (toJson $used) ", which Kubernetes or the members may refuse") ($used | replace "\n" " ") }}.
+{{ $problem }}: write {{ $form.advice }}. The value in effect is {{ $isPassed | ternary (print (toJson $used) ", which can keep a member from starting, or be refused by Kubernetes") ($used | replace "\n" " ") }}.
 {{- end }}
 {{- end }}
