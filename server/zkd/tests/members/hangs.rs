@@ -157,7 +157,9 @@ fn reads_at_the_followers_continue_while_large_writes_fill_the_queue_of_a_slow_l
     let written_mb = writes.into_inner() * WRITE_BYTES / 1_000_000;
     assert!(written_mb >= 60, "only {written_mb} MB were written\n{}", members.last_log_lines());
     let log = members[slow].log();
-    assert!(log.contains("the queue of writes is full; trying to hand over leadership to=server."), "{log}");
-    assert!(log.contains("handed over because") && !log.contains("quorum may be lost"), "{log}");
+    let (_, later) =
+        log.split_once("the queue of writes is full; trying to hand over leadership to=server.").expect(&log);
+    let (while_voting, _) = later.split_once("handed over because").expect(&log);
+    assert!(while_voting.contains("this member lags"), "{log}");
     assert!(!faulty.reports_leading(slow) && faulty.is_live(slow));
 }
