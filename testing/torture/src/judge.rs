@@ -104,25 +104,34 @@ pub fn dump(record: &Arc<Record>, tree: Tree, zxid: i64) {
     record.add_event(Event::Dump { at_us: record.now_us(), zxid, roots: vec!["/".to_owned()], nodes });
 }
 
-/// Records the digests of each member for the check EQ. All members must have a digest for the same
-/// zxid.
+/// Records the digests of each member for the check EQ. All members must get a digest for the same zxid. A member may
+/// still be applying the last write, which has closed a session at another one.
 fn digests(ensemble: &Ensemble, record: &Arc<Record>) -> Result<Option<String>> {
-    let mut newest = Vec::new();
-    for member in 0..ensemble.len() {
-        let digests = admin::digests(ensemble.network.http_address(member))?;
-        newest.push(digests.last().map(|digest| digest.zxid));
-        for digest in digests {
-            record.add_event(Event::Member {
-                at_us: record.now_us(),
-                member: format!("m{member}"),
-                zxid: digest.zxid,
-                index: None,
-                digest: format!("{:016x}", digest.digest),
-            });
+    let begun = Instant::now();
+    loop {
+        let of_member = |member| admin::digests(ensemble.network.http_address(member));
+        let all = (0..ensemble.len()).map(of_member).collect::<Result<Vec<_>>>()?;
+        let newest = Vec::from_iter(all.iter().map(|digests| digests.last().map(|digest| digest.zxid)));
+        let same = newest[0].is_some() && newest.iter().all(|zxid| *zxid == newest[0]);
+        if !same && begun.elapsed() <= EQUAL_LIMIT {
+            sleep(POLL_INTERVAL);
+            continue;
         }
+        for (member, digests) in all.into_iter().enumerate() {
+            for digest in digests {
+                record.add_event(Event::Member {
+                    at_us: record.now_us(),
+                    member: format!("m{member}"),
+                    zxid: digest.zxid,
+                    index: None,
+                    digest: format!("{:016x}", digest.digest),
+                });
+            }
+        }
+        return Ok(
+            (!same).then(|| format!("EQ: the members' newest digests are of different zxids: {newest:x?}"))
+        );
     }
-    let same = newest[0].is_some() && newest.iter().all(|zxid| *zxid == newest[0]);
-    Ok((!same).then(|| format!("EQ: the members' newest digests are of different zxids: {newest:x?}")))
 }
 
 /// Runs the checker.
