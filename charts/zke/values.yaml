@@ -172,14 +172,18 @@ metrics:
 pdb:
   create: true
 serviceAccount:
+  # Creates the account with the name below, unless it is default, or exists outside the release.
   create: true
-  # When empty, the ensemble gets its own. Change it in an upgrade of its own: Helm deletes the earlier account, so the
-  # operator cannot roll back a failed update.
+  # When empty, the ensemble gets its own. After a swap, Helm keeps that of the pods instead.
+  # Change it in an upgrade of its own: Helm deletes the earlier account, so the operator cannot roll back a failed update.
   name: ""
+  # Only without the operator.
+  annotations: {}
 
 resources: {}
 # With dropIn, if resources is empty: none, nano, micro, small, medium, large, xlarge or 2xlarge.
-resourcesPreset: none
+# After a swap, Helm keeps each request and limit that the values do not set, unless this is none.
+resourcesPreset: ""
 podLabels: {}
 podAnnotations: {}
 podSecurityContext: {}

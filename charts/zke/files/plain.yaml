@@ -23,6 +23,7 @@ used:
     passwordsSecretName, passwordsSecretKeystoreKey, passwordsSecretTruststoreKey]
   networkPolicy.: [extraIngress, extraEgress]
   ensemble.: [voters, allowOpenMemberPort]
+  serviceAccount.: [annotations]
 usedByDropIn:
   "": [resourcesPreset, dataLogDir]
   persistence.: [accessModes, existingClaim, dataLogDir]

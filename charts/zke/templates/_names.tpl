@@ -48,6 +48,28 @@
 {{- end }}
 {{- end }}
 
+{{/* The account of the members. Prints nothing if the ensemble gets its own. */}}
+{{- define "zke.account" -}}
+{{- with (.Values.serviceAccount).name }}{{ . }}{{ else }}{{ (include "zke.plain.present" . | default "{}" | fromJson).account | default "" }}{{ end }}
+{{- end }}
+
+{{/*
+Prints the name from "zke.account" if the release contains that account. Older versions of Bitnami's chart create none by
+default, so `create` may be true for an account that belongs to others.
+*/}}
+{{- define "zke.createdAccount" -}}
+{{- $name := include "zke.account" . }}
+{{- if and $name (ne $name "default") (or (.Values.serviceAccount).create (not (.Values.serviceAccount).name)) }}
+  {{- $live := lookup "v1" "ServiceAccount" (include "zke.namespace" .) $name }}
+  {{- if or (not $live) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $live) .Release.Name) }}{{ $name }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The annotations of the account. Under the operator, they are ignored with a warning. */}}
+{{- define "zke.accountAnnotations" -}}
+{{- include "zke.render" (list . (and (not (include "zke.usesOperator" .)) (.Values.serviceAccount).annotations | default dict)) }}
+{{- end }}
+
 {{/* The image of zkd, for a pod that the operator does not make. Argument: the translated spec. */}}
 {{- define "zke.image" -}}
 {{- $image := .image | default dict }}
@@ -63,6 +85,16 @@ name: {{ index . 1 | quote }}
 namespace: {{ include "zke.namespace" $root | quote }}
 labels: {{- merge $labels $values.commonLabels | toYaml | nindent 2 }}
 annotations: {{- merge (dict "zkensemble.dev/chart" (dir $root.Template.BasePath)) (last . | default dict) $values.commonAnnotations | toYaml | nindent 2 }}
+{{- end }}
+
+{{/* Adds the labels by which monitors select a Service of Bitnami's chart. Arguments: the root, the component, the metadata. */}}
+{{- define "zke.serviceMetadata" -}}
+{{- $metadata := last . | fromYaml }}
+{{- $_ := merge $metadata.labels (dict "app.kubernetes.io/component" (index . 1)) }}
+{{- if include "zke.isDropIn" (first .) }}
+  {{- $_ := mergeOverwrite $metadata.labels (pick (include "zke.values" (first .) | fromJson).commonLabels "app.kubernetes.io/name" "app.kubernetes.io/instance") }}
+{{- end }}
+{{- toYaml $metadata }}
 {{- end }}
 
 {{/*

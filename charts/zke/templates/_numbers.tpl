@@ -50,3 +50,10 @@ The part of "zke.translation" that warns of numbers which cannot be read, and na
 {{ $problem }}: write {{ $form.advice }}. The value in effect is {{ $isPassed | ternary (print (toJson $used) ", which can keep a member from starting, or be refused by Kubernetes") ($used | replace "\n" " ") }}.
 {{- end }}
 {{- end }}
+
+{{/* Converts a quantity of Kubernetes, such as 250m or 8Gi, to a number. */}}
+{{- define "zke.quantity" -}}
+{{- $text := toJson . | trimAll "\"" }}
+{{- $units := dict "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- regexFind "[A-Za-z]+$" $text | get $units | default 1 | mulf (regexFind "[0-9.]+([eE][0-9]+)?" $text) }}
+{{- end }}

@@ -62,7 +62,7 @@ extraEnvVars: {{ .name }} is ignored, because the chart cannot read its value: u
 {{- $pod := pick $values "affinity" "initContainers" "hostAliases" "dnsPolicy" "dnsConfig" "schedulerName" "automountServiceAccountToken" }}
 {{- $_ := set $pod "containers" (prepend ($values.sidecars | default list) $server) }}
 {{- $_ := set $pod "volumes" $values.extraVolumes }}
-{{- $_ := set $pod "serviceAccountName" ($values.serviceAccount).name }}
+{{- $_ := set $pod "serviceAccountName" (include "zke.account" .root) }}
 {{- $_ := set $pod "securityContext" (include "zke.securityContext" (list .root ($values.podSecurityContext | default $values.securityContext)) | fromJson) }}
 {{- range concat (list $pod) $pod.containers ($pod.initContainers | default list) }}
   {{- if eq (toString (.securityContext).runAsUser) "0" }}{{ $_ := set .securityContext "runAsNonRoot" false }}{{ end }}

@@ -73,7 +73,7 @@ Each part changes `.spec`, and prints one line for each warning.
   {{- range $parent, $keys := merge $plain.used (empty $context.isDropIn | ternary dict $plain.usedByDropIn) }}
     {{- $_ := set $table.used $parent (concat (get $table.used $parent) $keys) }}
   {{- end }}
-  {{- $parts = list "members" "image" "storage" "server" "network" "plain.fields" "auth" "plain.access" "scheduling" "pods" "plain.data" "plain.claims" "plain.size" "plain.swap" }}
+  {{- $parts = list "members" "image" "storage" "server" "network" "plain.fields" "auth" "plain.access" "scheduling" "pods" "plain.data" "plain.claims" "plain.size" "plain.kept" "plain.swap" }}
 {{- end }}
 {{- range $parts }}
   {{- $lines = print $lines (include (print "zke.spec." .) $context) }}

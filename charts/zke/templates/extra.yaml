@@ -1,8 +1,8 @@
-{{- with .Values.serviceAccount }}
-{{- if and .create .name (ne .name (include "zke.ensemble" $)) }}
+{{- with include "zke.createdAccount" . }}
+{{- if ne . (include "zke.ensemble" $) }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "zke.metadata" (list $ .name dict) | nindent 2 }}
+metadata: {{- include "zke.metadata" (list $ . (include "zke.accountAnnotations" $ | fromYaml)) | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- range .Values.extraDeploy }}

@@ -6,7 +6,7 @@
 {{- $hasTls := (($values.tls).client).enabled }}
 apiVersion: v1
 kind: Service
-metadata: {{- include "zke.metadata" (list . $name $service.annotations) | nindent 2 }}
+metadata: {{- include "zke.metadata" (list . $name $service.annotations) | append (list . "zookeeper") | include "zke.serviceMetadata" | nindent 2 }}
 spec:
   {{- $fields := pick $service "type" "clusterIP" "sessionAffinity" "sessionAffinityConfig" }}
   {{- if $isExternal }}{{ $_ := merge $fields (pick $service "externalTrafficPolicy") }}{{ end }}
@@ -37,7 +37,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {{- include "zke.metadata" (list . (include "zke.headless" .) dict) | nindent 2 }}
+metadata: {{- include "zke.metadata" (list . (include "zke.headless" .) dict) | append (list . "zookeeper") | include "zke.serviceMetadata" | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -52,7 +52,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {{- include "zke.metadata" (list . (print $name "-metrics") (include "zke.render" (list . $annotations) | fromYaml)) | nindent 2 }}
+metadata: {{- include "zke.metadata" (list . (print $name "-metrics") (include "zke.render" (list . $annotations) | fromYaml)) | append (list . "metrics") | include "zke.serviceMetadata" | nindent 2 }}
 spec:
   type: {{ $metrics.type | default "ClusterIP" }}
   selector: {{ $selector }}

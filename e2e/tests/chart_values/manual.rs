@@ -82,7 +82,8 @@ fn the_values_of_the_manual_cause_only_the_intended_warnings() -> Result<()> {
         .output()?;
     let (mut unused, mut unexpected, mut count) = (BTreeSet::from_iter(INTENDED), Vec::new(), 0);
     for file in files.lines() {
-        let mode = format!("ensemble.dropIn={}", WITH_DROP_IN.contains(&file));
+        // The pages' own commands read the cluster, so they cause no warning about limits and the account.
+        let mode = format!("resourcesPreset=none,ensemble.dropIn={}", WITH_DROP_IN.contains(&file));
         for own in flags(file, &fs::read_to_string(checkout.path(file))?, &known) {
             let all = Vec::from_iter(["--set", &mode].into_iter().chain(own.iter().map(String::as_str)));
             for warning in warnings(&render(&all).with_context(|| format!("{file}: {own:?}"))?)? {

@@ -86,8 +86,6 @@ A change of {{ . }} is ignored: {{ $remedy }}.
 
 {{/* The values of a claim template, as JSON. The API server rewrites a size such as 1024Mi. */}}
 {{- define "zke.plain.claimValues" -}}
-{{- $size := toJson .spec.resources.requests.storage }}
-{{- $units := dict "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
-{{- $bytes := regexFind "[A-Za-z]+" $size | get $units | default 1 | mulf (regexFind "[0-9.]+" $size) | int64 }}
+{{- $bytes := include "zke.quantity" .spec.resources.requests.storage | float64 | int64 }}
 {{- dict "size" $bytes "storageClass" .spec.storageClassName "accessModes" .spec.accessModes "selector" .spec.selector "labels" .metadata.labels "annotations" .metadata.annotations | toJson }}
 {{- end }}

@@ -5,7 +5,7 @@
 {{- $served := include "zke.serviceSelector" . }}
 apiVersion: v1
 kind: Service
-metadata: {{- include "zke.plain.metadata" (list . (print $name "-headless") dict) | nindent 2 }}
+metadata: {{- include "zke.plain.metadata" (list . (print $name "-headless") dict) | append (list . "zookeeper") | include "zke.serviceMetadata" | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -19,7 +19,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {{- include "zke.plain.metadata" (list . (print $name "-client") dict) | nindent 2 }}
+metadata: {{- include "zke.plain.metadata" (list . (print $name "-client") (empty $spec.kept | ternary dict (dict "zkensemble.dev/kept" $spec.kept))) | nindent 2 }}
 spec:
   selector: {{ $served }}
   ports:

@@ -47,12 +47,11 @@ spec:
   maxUnavailable: 1
   selector: {matchLabels: {{ include "zke.plain.selector" . }}}
 {{- end }}
-{{- $account := .Values.serviceAccount | default dict }}
-{{- if or (not $account.name) (and $account.create (eq $account.name $name)) }}
+{{- if or (not (include "zke.account" .)) (eq (include "zke.createdAccount" .) $name) }}
 ---
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "zke.plain.metadata" (list . $name dict) | nindent 2 }}
+metadata: {{- include "zke.plain.metadata" (list . $name (include "zke.accountAnnotations" . | fromYaml)) | nindent 2 }}
 automountServiceAccountToken: false
 {{- end }}
 {{- end }}
