@@ -82,5 +82,5 @@ jobs:
       env:
         KIND: ${{ matrix.kind }}
     - if: failure() && matrix.kind == 'fuzz'
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v6
       with: {name: fuzz-artifacts, path: fuzz/artifacts}

@@ -22,7 +22,7 @@ jobs:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - uses: ./.github/actions/prepare
-    - uses: azure/setup-helm@v4
+    - uses: azure/setup-helm@v5
     - uses: helm/kind-action@v1
       with:
         install_only: true
@@ -84,7 +84,7 @@ jobs:
         test "$(target/release/zke --data-dir "$data" get /hello)" = world
         "$zkd" backup --socket "$data/admin.sock" --name first --to "$RUNNER_TEMP/backups"
     # release.yaml packs it for krew.
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v6
       with:
         name: zke-macos-${{ matrix.architecture }}
         path: target/macos

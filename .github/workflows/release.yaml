@@ -18,13 +18,13 @@ jobs:
       with: {persist-credentials: false}
     - uses: ./.github/actions/prepare
     # platforms.yaml has built these programs.
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@v7
       with: {pattern: zke-macos-*, merge-multiple: true, path: target/macos}
     # The installation of the cross compiler needs root.
     - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask release --profile pgo --kerberos --macos target/macos
     # Without a wildcard in its path, the artifact has the files at its top.
     - run: sudo mv target/zkensemble-* release
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v6
       with: {name: release, path: release, if-no-files-found: error}
   # Uses the files as a user does, without the sources.
   check:
@@ -36,9 +36,9 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     steps:
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@v7
       with: {name: release}
-    - uses: azure/setup-helm@v4
+    - uses: azure/setup-helm@v5
     - uses: helm/kind-action@v1
       with: {cluster_name: kind}
     - name: Check the files
@@ -89,10 +89,10 @@ jobs:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - uses: ./.github/actions/prepare
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@v7
       with: {name: release, path: release}
     # skopeo and Helm read Docker's login.
-    - uses: docker/login-action@v3
+    - uses: docker/login-action@v4
       with:
         registry: ghcr.io
         username: ${{ github.actor }}
@@ -108,11 +108,11 @@ jobs:
     timeout-minutes: 15
     permissions: {contents: read, packages: read, id-token: write, attestations: write}
     steps:
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@v7
       with: {name: release, path: release}
     - uses: actions/attest@v4
       with: {subject-path: "release/*"}
-    - uses: docker/login-action@v3
+    - uses: docker/login-action@v4
       with:
         registry: ghcr.io
         username: ${{ github.actor }}
