@@ -165,10 +165,12 @@ fn zkd(command: &str, arguments: impl FnOnce(&mut Command) -> &mut Command) -> R
     let report =
         Report::parse(&report).unwrap_or_else(|| Report::new(Reason::Unknown, log.trim().to_owned()));
     let report = with_all_paths(report, &printed, &log);
-    match ended.status.success() {
-        true => Ok(report),
-        false => Err(Exit::of_reason(Reason::parse(&report.reason)).because(report.message)),
-    }
+    if ended.status.success() { Ok(report) } else { Err(failure(report)) }
+}
+
+/// Returns the error for the report of a command that has failed.
+fn failure(report: Report) -> anyhow::Error {
+    Exit::of_reason(Reason::parse(&report.reason)).because(report.message)
 }
 
 /// Completes the report on a subtree from the standard output and the standard error of `zkd`.

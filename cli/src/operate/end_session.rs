@@ -11,7 +11,7 @@ use zke_admin::v1::EndSessionRequest;
 use zke_api::request;
 use zke_wire::{ErrorCode, Request};
 
-use super::volumes::{REPORT, on_any};
+use super::volumes::at_the_socket;
 use super::{confirm, done, until, waiting_for_operator, withdrawing};
 use crate::common_args::{duration, session_id};
 use crate::exit::Exit;
@@ -22,7 +22,6 @@ use crate::reach::cluster::Managed;
 use crate::reach::member::Member;
 use crate::reach::session::{Session, refused};
 use crate::reach::unmanaged::Unmanaged;
-use crate::reach::unmanaged::volumes::{SOCKET, Task, Use};
 
 const CAUTION: &str = "Ending the session deletes these nodes, so another client can take its locks at once.\n\
     The holder may learn of it late, and act as if it still had them. If that can do harm, stop the holder first.";
@@ -145,7 +144,7 @@ impl EndSession {
     }
 }
 
-/// Uses the admin socket from a temporary pod, as a backup does.
+/// Uses the admin socket in the pod of the member.
 async fn by_pod(ensemble: &Unmanaged, member: &Member, handle: &str) -> Result<()> {
     let mut volumes = ensemble
         .volumes()
@@ -153,7 +152,5 @@ async fn by_pod(ensemble: &Unmanaged, member: &Member, handle: &str) -> Result<(
         .context("cannot reach the admin socket (log in as the super user instead)")?;
     volumes.retain(|volume| volume.member == member.name);
     ensure!(!volumes.is_empty(), "{} has no claim: log in as the super user", member.name);
-    let arguments = ["end-session", handle, REPORT, "--socket", SOCKET].map(str::to_owned).into();
-    let task = Task { name: "zke-end-session", arguments, uses: Use::Socket, archives: None };
-    on_any(ensemble, volumes, &task, "ending the session").await.map(drop)
+    at_the_socket(ensemble, volumes, &["end-session", handle], &[], "ending the session").await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! `hand-back`: runs the command of `zkd` with that name beside one member, which reaches the others.
+//! `hand-back`: runs the command of `zkd` with that name at one member, which reaches the others.
 
 use anyhow::Result;
 use clap::Args;
@@ -9,8 +9,7 @@ use super::{confirm, data_dir, done, volumes, zkd};
 use crate::common_args::EnsembleName;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
-use crate::reach::unmanaged::named;
-use crate::reach::unmanaged::volumes::{SOCKET, Task, Use};
+use crate::reach::unmanaged::{Unmanaged, named};
 use crate::reach::{ConnectOptions, Target};
 
 #[derive(Args)]
@@ -42,7 +41,7 @@ pub async fn run(target: &Target<'_>, asked: &HandBack, format: Format) -> Resul
             "a ZkEnsemble does not share its volumes with ZooKeeper: see docs/tasks/migrate-kubernetes.md for its way back",
         ));
     }
-    let effects = beside_a_member(target, "--dry-run", "checking the members").await?.message;
+    let effects = at_a_member(target, "--dry-run", "checking the members").await?.message;
     if asked.dry_run {
         return done(format, json!({"finished": false}), &format!("{effects}\nNothing was changed."));
     }
@@ -50,11 +49,22 @@ pub async fn run(target: &Target<'_>, asked: &HandBack, format: Format) -> Resul
     if !asked.yes {
         confirm("Hand the data back?")?;
     }
-    let report = beside_a_member(target, "--yes", "handing the data back").await?;
-    done(format, json!({"finished": true}), &report.message)
+    let report = at_a_member(target, "--yes", "handing the data back").await?;
+    let next = target.unmanaged.as_ref().map(next_steps).unwrap_or_default();
+    done(format, json!({"finished": true}), &(report.message + &next))
 }
 
-async fn beside_a_member(target: &Target<'_>, option: &str, doing: &str) -> Result<Report> {
+/// Says how ZooKeeper is started in Kubernetes. After a hand-back, the first pod is not ready.
+fn next_steps(Unmanaged { cluster, name, .. }: &Unmanaged) -> String {
+    format!(
+        "\nIn Kubernetes, run helm rollback. Under Flux or Argo CD, revert the commit instead, because they undo a rollback.\n\
+         If no pod is replaced after that, as on Kubernetes 1.35.0 to 1.35.3, delete the unready pod: \
+         kubectl --namespace {} delete pod {name}-0",
+        cluster.namespace
+    )
+}
+
+async fn at_a_member(target: &Target<'_>, option: &str, doing: &str) -> Result<Report> {
     let Some(ensemble) = &target.unmanaged else {
         let socket = target.place.socket(data_dir(target.place)?);
         return zkd("hand-back", |zkd| zkd.args([option, "--socket"]).arg(socket));
@@ -63,10 +73,5 @@ async fn beside_a_member(target: &Target<'_>, option: &str, doing: &str) -> Resu
     running.retain(|volume| {
         named(&volume.pod["status"]["containerStatuses"], "zkd")["state"]["running"].is_object()
     });
-    if running.is_empty() {
-        return Err(Exit::Unavailable.because("nothing was changed, because no member runs: see zke status"));
-    }
-    let arguments = ["hand-back", volumes::REPORT, option, "--socket", SOCKET].map(str::to_owned).into();
-    let task = Task { name: "zke-hand-back", arguments, uses: Use::Socket, archives: None };
-    Ok(volumes::on_any(ensemble, running, &task, doing).await?.1)
+    volumes::at_the_socket(ensemble, running, &["hand-back"], &[option], doing).await
 }

@@ -13,19 +13,71 @@ use serde_json::{Value, json};
 use zke_api::Destination;
 use zke_report::Report;
 
-use super::{until, with_all_paths};
+use super::{failure, until, with_all_paths};
 use crate::backups::claim::expect_no_member;
-use crate::exit::{Exit, interruptible};
+use crate::exit::{Exit, interruptible, sentence};
 use crate::output;
 use crate::reach::cluster::{Effect, FIELD_MANAGER, name_of};
 use crate::reach::temporary_pod::{self, Fault};
-use crate::reach::unmanaged::volumes::{Task, Use, Volume};
+use crate::reach::unmanaged::volumes::{SOCKET, Task, Use, Volume, mountable};
 use crate::reach::unmanaged::{STOPPED_FOR, Unmanaged, items};
-use crate::reach::{Target, leads};
+use crate::reach::{Target, leads, within};
 
 pub const REPORT: &str = "--report=/dev/termination-log";
 /// The name of the pods of a restore or a recovery.
 pub const POD: &str = "zke-restore";
+/// Time limit for a command in the container of a member. A hand-back gives up earlier.
+const EXEC_LIMIT: Duration = Duration::from_secs(600);
+
+/// Runs `zkd COMMAND OPTIONS` on the admin socket of one of these members. It uses the container of the first one, and else a
+/// temporary pod, which needs other rights. So the command must be safe to repeat.
+pub async fn at_the_socket(
+    ensemble: &Unmanaged,
+    running: Vec<Volume>,
+    command: &[&str],
+    options: &[&str],
+    doing: &str,
+) -> Result<Report> {
+    let Some(Volume { member, .. }) = running.first().cloned() else {
+        return Err(Exit::Unavailable.because("nothing was changed, because no member runs: see zke status"));
+    };
+    let (cluster, arguments) = (&ensemble.cluster, [command, &["--socket", SOCKET]].concat());
+    let line = [&["zkd"], arguments.as_slice(), options, &["--report=/dev/stdout"]].concat();
+    let bar = output::progress(doing, None);
+    let cause = match within(EXEC_LIMIT, cluster.exec(&member, "zkd", &line)).await {
+        Ok((printed, log)) => match Report::parse(&printed) {
+            Some(report) if report.has_succeeded() => return Ok(report),
+            Some(report) => return Err(failure(report)),
+            None => Exit::Unavailable
+                .because(format!("zkd has ended in {member} without a result: {}", log.trim())),
+        },
+        Err(error) => error,
+    };
+    drop(bar);
+    let alternative = format!(
+        "With the rights get and create on pods/exec, repeat this command, or run: \
+         kubectl --namespace {} exec -it {member} --container zkd -- zkd {}",
+        cluster.namespace,
+        arguments.join(" ")
+    );
+    let task = Task {
+        name: &format!("zke-{}", command[0]),
+        arguments: [&arguments, options, &[REPORT]].concat().into_iter().map(str::to_owned).collect(),
+        uses: Use::Socket,
+        archives: None,
+        alternative,
+    };
+    let error = match on_any(ensemble, running, &task, doing).await {
+        Ok((_, report)) => return Ok(report),
+        Err(error) => error,
+    };
+    let rest = match Exit::of(&error) {
+        Exit::Conflict => sentence(&error),
+        Exit::Denied | Exit::TimedOut => format!("{}. {}", sentence(&error), task.alternative),
+        _ => return Err(error),
+    };
+    Err(Exit::of(&cause).because(format!("{}. Besides, {rest}", sentence(&cause))))
+}
 
 /// Runs a task beside a member that serves, preferably a follower.
 pub async fn at_a_member(
@@ -49,10 +101,11 @@ pub async fn at_a_member(
 /// Runs a task on the first volume whose pod can be scheduled. A claim with archives may be usable in only one zone.
 pub async fn on_any(
     ensemble: &Unmanaged,
-    mut volumes: Vec<Volume>,
+    volumes: Vec<Volume>,
     task: &Task<'_>,
     doing: &str,
 ) -> Result<(Volume, Report)> {
+    let mut volumes = mountable(&volumes, task.uses, &task.alternative)?;
     if let Some(name) = task.archives.and_then(Destination::claim) {
         let claim = ensemble.cluster.get::<PersistentVolumeClaim>(name).await?;
         expect_no_member(name, &claim)?;
@@ -81,16 +134,27 @@ pub fn task<'a>(volume: &Volume, command: &str, rest: &[&str], uses: Use) -> Tas
         arguments: arguments.chain(rest.iter().map(|text| (*text).to_owned())).collect(),
         uses,
         archives: None,
+        alternative: String::new(),
     }
 }
 
-/// Runs a step of `zkd in-place` that changes nothing.
-pub async fn read(ensemble: &Unmanaged, volume: &Volume, step: &str) -> Result<Report> {
-    let (claim, task) = (name_of(&volume.claim), task(volume, "in-place", &[step], Use::Read));
-    let read = on_any(ensemble, vec![volume.clone()], &task, &format!("reading {claim}")).await;
-    read.map(|(_, report)| report).with_context(|| {
-        format!("nothing was changed. If the volume of {0} is lost, run `kubectl delete pvc/{claim} pod/{0}` first", volume.member)
-    })
+/// Runs a step of `zkd in-place` that changes nothing. `command` is the one of `zke`.
+pub async fn read(ensemble: &Unmanaged, volume: &Volume, command: &str, step: &str) -> Result<Report> {
+    let (claim, member, name) = (name_of(&volume.claim), &volume.member, &ensemble.name);
+    let kubectl = format!("kubectl --namespace {}", ensemble.cluster.namespace);
+    let alternative = format!(
+        "Stop the members with `{kubectl} annotate statefulset {name} {STOPPED_FOR}={command}/{} && {kubectl} scale \
+         statefulset {name} --replicas=0`, and repeat this command when their pods are gone",
+        ensemble.replicas()
+    );
+    let task = Task { alternative, ..task(volume, "in-place", &[step], Use::Read) };
+    match on_any(ensemble, vec![volume.clone()], &task, &format!("reading {claim}")).await {
+        Ok((_, report)) => Ok(report),
+        Err(error) if Exit::of(&error) == Exit::Conflict => Err(error.context("nothing was changed")),
+        Err(error) => Err(error.context(format!(
+            "nothing was changed. If the volume of {member} is lost, run `kubectl delete pvc/{claim} pod/{member}` first"
+        ))),
+    }
 }
 
 /// Stops the members, and replaces all data. `choose` gets their volumes, and returns the ordinal of one, with the task that

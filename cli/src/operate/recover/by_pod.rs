@@ -88,7 +88,8 @@ async fn expect_no_service(target: &Target<'_>, ensemble: &Unmanaged) -> Result<
 async fn read(ensemble: &Unmanaged, all: &[Volume]) -> Result<Vec<Candidate>> {
     let mut found = Vec::new();
     for volume in all.iter().filter(|volume| volume.may_have_data()) {
-        let (report, member) = (volumes::read(ensemble, volume, "show").await?, volume.member.clone());
+        let (report, member) =
+            (volumes::read(ensemble, volume, "recover", "show").await?, volume.member.clone());
         output::note(&format!("{member}: {}", report.message));
         found.extend(report.member_data.map(|data| Candidate { ordinal: volume.ordinal, member, data }));
     }

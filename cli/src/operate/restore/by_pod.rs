@@ -18,7 +18,7 @@ use crate::reach::Target;
 use crate::reach::cluster::name_of;
 use crate::reach::temporary_pod::MOUNT;
 use crate::reach::unmanaged::Unmanaged;
-use crate::reach::unmanaged::volumes::{SOCKET, Task, Use, Volume};
+use crate::reach::unmanaged::volumes::{SOCKET, Task, Use, Volume, mountable};
 
 /// An archive, as a pod reads it.
 struct Source {
@@ -62,7 +62,7 @@ impl Source {
             .chain(sha256)
             .chain(options)
             .collect();
-        Task { name: POD, arguments, uses, archives: Some(&self.destination) }
+        Task { name: POD, arguments, uses, archives: Some(&self.destination), alternative: String::new() }
     }
 }
 
@@ -76,13 +76,11 @@ pub async fn subtree(
 ) -> Result<Report> {
     let source = Source::of(target, ensemble, asked).await?;
     let options = options.iter().copied().chain(["--token", token, "--socket", SOCKET]).map(str::to_owned);
-    volumes::at_a_member(
-        target,
-        ensemble,
-        &source.task("restore", asked, options, Use::Socket),
-        "restoring the subtree",
-    )
-    .await
+    let alternative = "Use `zke export PATH --backup ARCHIVE > FILE` and `zke import FILE` instead. If the archive is on a \
+        claim, first copy it as docs/tasks/restore-subtree.md shows"
+        .to_owned();
+    let task = Task { alternative, ..source.task("restore", asked, options, Use::Socket) };
+    volumes::at_a_member(target, ensemble, &task, "restoring the subtree").await
 }
 
 pub async fn in_place(
@@ -101,7 +99,12 @@ pub async fn in_place(
     if !(serves || is_accepted || asked.dry_run) {
         return Err(Exit::Unavailable.because("no member serves, so no safety backup can be made: see zke recover --dry-run, or add --accept-data-loss"));
     }
-    let (first, sha256) = verify(ensemble, &all, &source, asked).await.context("nothing was changed")?;
+    let needs_safety_backup = serves && !asked.whole.skip_safety_backup;
+    if needs_safety_backup {
+        let alternative = format!("{}, and add --skip-safety-backup", backup::by_pod::EXPORT);
+        mountable(&all, Use::Socket, &alternative)
+            .context("nothing was changed, because no safety backup can be made")?;
+    }
     // A running member of this version proves that its volume can be reached, and that its image has the steps.
     let is_proven = |volume: &Volume| {
         answers.iter().any(|(member, summary)| {
@@ -109,8 +112,9 @@ pub async fn in_place(
         })
     };
     for volume in all.iter().filter(|volume| volume.may_have_data() && !is_proven(volume)) {
-        volumes::read(ensemble, volume, "reach").await?;
+        volumes::read(ensemble, volume, "restore", "reach").await?;
     }
+    let (first, sha256) = verify(ensemble, &all, &source, asked).await.context("nothing was changed")?;
     if asked.dry_run {
         return done(
             format,
@@ -122,7 +126,7 @@ pub async fn in_place(
         confirm(&ensemble.cluster, &ensemble.name, asked)?;
     }
     let mut safety = None;
-    if serves && !asked.whole.skip_safety_backup {
+    if needs_safety_backup {
         safety = Some(back_up(target, ensemble, &source, asked).await.context("nothing was changed, because the safety backup has failed: see --safety-backup-to and --skip-safety-backup")?);
     }
     let term = answers.iter().map(|(_, summary)| summary.term).max().unwrap_or_default();

@@ -17,6 +17,7 @@ use crate::reach::temporary_pod::{self, MOUNT};
 const DATA: &str = "data";
 const LOG: &str = "data-log";
 pub const SOCKET: &str = "/data/zkd/admin.sock";
+const ONE_POD: &str = "ReadWriteOncePod";
 
 /// The claim of a member, or one that was kept after a shrink.
 #[derive(Clone)]
@@ -27,7 +28,7 @@ pub struct Volume {
     pub claim: Value,
     /// The member's pod, or null.
     pub pod: Value,
-    log_claim: Option<String>,
+    log_claim: Option<Value>,
 }
 
 /// What a temporary pod does with the volume of its member.
@@ -48,6 +49,8 @@ pub struct Task<'a> {
     pub arguments: Vec<String>,
     pub uses: Use,
     pub archives: Option<&'a Destination>,
+    /// What the user can do if no second pod may mount the claim of a member.
+    pub alternative: String,
 }
 
 impl Unmanaged {
@@ -77,7 +80,7 @@ impl Unmanaged {
         let volume = |ordinal| {
             let member = format!("{}-{ordinal}", self.name);
             let pod = pods.iter().find(|pod| name_of(pod) == member).cloned().unwrap_or_default();
-            let log_claim = claim(LOG, ordinal).map(|claim| name_of(claim).to_owned());
+            let log_claim = claim(LOG, ordinal).cloned();
             Some(Volume { ordinal, member, claim: claim(DATA, ordinal)?.clone(), pod, log_claim })
         };
         Ok((0..MEMBERS_MAX).filter_map(volume).collect())
@@ -88,7 +91,41 @@ impl Unmanaged {
     }
 }
 
+/// Returns the volumes that a temporary pod can use in this way.
+///
+/// # Errors
+/// [`Exit::Conflict`] with the `alternative`, if the scheduler would admit the pod for none of them.
+pub fn mountable(volumes: &[Volume], uses: Use, alternative: &str) -> Result<Vec<Volume>> {
+    let free: Vec<_> = volumes.iter().filter(|it| it.exclusive_claim(uses).is_none()).cloned().collect();
+    match volumes.first().and_then(|volume| volume.exclusive_claim(uses)) {
+        Some(claim) if free.is_empty() => Err(Exit::Conflict.because(format!(
+            "a second pod cannot mount the claim {claim}, because its access mode is {ONE_POD}. {alternative}"
+        ))),
+        _ => Ok(free),
+    }
+}
+
 impl Volume {
+    /// Returns the names of the volumes that a temporary pod mounts, with their claims.
+    fn mounts(&self, uses: Use) -> Vec<(&'static str, &Value)> {
+        let data = [(DATA, &self.claim)].into_iter();
+        match uses {
+            Use::Place if !self.pod["spec"]["nodeName"].is_null() => Vec::new(),
+            Use::Socket => data.collect(),
+            _ => data.chain(self.log_claim.iter().map(|claim| (LOG, claim))).collect(),
+        }
+    }
+
+    /// Returns a claim that a temporary pod needs, but that only the member's pod may mount. That pod holds it from its
+    /// scheduling on, even while its container does not run.
+    fn exclusive_claim(&self, uses: Use) -> Option<&str> {
+        let is_held = uses == Use::Socket || !self.pod["spec"]["nodeName"].is_null();
+        let claims = self.mounts(uses).into_iter().map(|(_, claim)| claim);
+        let mut exclusive =
+            claims.filter(|claim| items(&claim["spec"]["accessModes"]).any(|mode| mode == ONE_POD));
+        exclusive.next().filter(|_| is_held).map(name_of)
+    }
+
     /// The options of `zkd` that name the directories.
     pub fn directories(&self) -> impl Iterator<Item = String> {
         [format!("--data-dir=/{DATA}/zkd")]
@@ -113,9 +150,8 @@ impl Volume {
             volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}));
             mounts.push(json!({"name": name, "mountPath": format!("/{name}"), "readOnly": is_read_only}));
         };
-        if task.uses != Use::Place || node.is_null() {
-            mount(DATA, name_of(&self.claim), task.uses != Use::Write);
-            self.log_claim.iter().for_each(|claim| mount(LOG, claim, task.uses != Use::Write));
+        for (name, claim) in self.mounts(task.uses) {
+            mount(name, name_of(claim), task.uses != Use::Write);
         }
         if let Some(claim) = task.archives.and_then(Destination::claim) {
             mount(MOUNT.trim_start_matches('/'), claim, false);
@@ -170,6 +206,44 @@ impl Volume {
 mod tests {
     use super::*;
 
+    /// Returns a volume whose claims have these access modes, and whose pod is on `node`.
+    fn volume(ordinal: u64, [data, log]: [&str; 2], node: Option<&str>) -> Volume {
+        let claim = |name, mode| json!({"metadata": {"name": format!("{name}-zk-{ordinal}")}, "spec": {"accessModes": [mode]}});
+        let (member, pod) = (format!("zk-{ordinal}"), json!({"spec": {"nodeName": node}}));
+        Volume { ordinal, member, claim: claim(DATA, data), pod, log_claim: Some(claim(LOG, log)) }
+    }
+
+    #[test]
+    fn only_a_use_that_mounts_an_exclusive_claim_beside_its_member_is_refused() {
+        let shared = "ReadWriteOnce";
+        for (modes, node, uses, expected) in [
+            ([shared, shared], Some("n"), Use::Read, None),
+            ([ONE_POD, shared], Some("n"), Use::Socket, Some("data-zk-0")),
+            ([ONE_POD, shared], None, Use::Socket, Some("data-zk-0")),
+            ([ONE_POD, shared], Some("n"), Use::Read, Some("data-zk-0")),
+            ([shared, ONE_POD], Some("n"), Use::Socket, None),
+            ([shared, ONE_POD], Some("n"), Use::Read, Some("data-log-zk-0")),
+            ([ONE_POD, ONE_POD], Some("n"), Use::Place, None),
+            ([ONE_POD, ONE_POD], None, Use::Place, None),
+            ([ONE_POD, ONE_POD], None, Use::Read, None),
+            ([ONE_POD, ONE_POD], None, Use::Write, None),
+        ] {
+            assert_eq!(volume(0, modes, node).exclusive_claim(uses), expected, "{modes:?} on {node:?}");
+        }
+    }
+
+    #[test]
+    fn one_member_with_a_shared_claim_is_enough() {
+        let volumes = [volume(0, [ONE_POD; 2], Some("n")), volume(1, ["ReadWriteOnce"; 2], Some("n"))];
+        let free = mountable(&volumes, Use::Socket, "").unwrap();
+        assert_eq!(Vec::from_iter(free.iter().map(|volume| volume.ordinal)), [1]);
+        let refusal = mountable(&volumes[..1], Use::Socket, "Do this").err().unwrap();
+        assert_eq!(Exit::of(&refusal), Exit::Conflict);
+        assert!(
+            refusal.to_string().ends_with("data-zk-0, because its access mode is ReadWriteOncePod. Do this")
+        );
+    }
+
     #[test]
     fn the_pod_reaches_a_bucket_from_the_node_of_the_member_and_is_no_member() {
         let labels = json!({WITHOUT_OPERATOR_LABEL: "zk", "team": "a", "component": "zookeeper"});
@@ -184,6 +258,7 @@ mod tests {
             arguments: vec!["$(KEY)".to_owned()],
             uses: Use::Socket,
             archives: Some(&bucket),
+            alternative: String::new(),
         };
         let pod = json!(volume.pod_for(&set, &task).unwrap());
         let labels = &pod["metadata"]["labels"];
