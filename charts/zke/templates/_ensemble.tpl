@@ -22,7 +22,7 @@
 {{- if and $isUnset (not .own.replicas) (gt $present 1) }}
   {{- fail (print "the " (empty .usesOperator | ternary "ensemble " "ZkEnsemble ") $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add --reuse-values, or your values file with replicaCount. Setting only replicaCount resets all other values, including authentication") }}
 {{- end }}
-{{- $replicas := div $asked 2 | mul 2 | add1 | min 7 }}
+{{- $replicas := include "zke.memberCount" $asked | int64 }}
 {{- if not $asked }}
   {{- /* `zke resume` ends the hibernation with this number of members. */}}
   {{- $replicas = dig "spec" "replicas" $replicas $live }}
@@ -31,6 +31,7 @@ replicaCount is 0 and no ZkEnsemble was found, so `zke resume` would keep only 1
   {{- end }}
 {{- else if ne $asked $replicas }}
 replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemble has 1, 3, 5 or 7.
+  {{- if and .isDropIn (not (include "zke.seesCluster" .root)) }} A swap cannot change the number: first set replicaCount to {{ $replicas }} with ZooKeeper's chart.{{ end }}
 {{- end }}
 {{- $_ := merge .spec (dict "replicas" $replicas "hibernate" (not $asked)) (pick .values "clusterDomain") }}
 {{- range $amounts := .values.resources }}
@@ -49,6 +50,11 @@ replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemb
 {{- end }}
 {{- include "zke.compact" $inherited }}
 {{- $_ := set .spec "inheritedMetadata" $inherited }}
+{{- end }}
+
+{{/* The number of members for a replicaCount. */}}
+{{- define "zke.memberCount" -}}
+{{ div . 2 | mul 2 | add1 | min 7 }}
 {{- end }}
 
 {{- define "zke.spec.image" -}}

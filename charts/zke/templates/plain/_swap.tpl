@@ -5,8 +5,12 @@ as it can, because Argo CD renders without a cluster.
 {{- define "zke.spec.plain.swap" -}}
 {{- if and .isDropIn .set (not (dig "metadata" "labels" "zkensemble.dev/without-operator" "" .set)) }}
   {{- $old := int .set.spec.replicas }}
-  {{- if and $old (not .spec.hibernate) (or (ne $old (int .spec.replicas)) (ne $old (int .spec.voters))) }}
-    {{- fail (print "cannot change the number of servers while ZooKeeper is replaced: keep replicaCount at " $old ", and change it in a later upgrade") }}
+  {{- $possible := include "zke.memberCount" $old | int }}
+  {{- if or (not $old) .spec.hibernate }}
+  {{- else if ne $old $possible }}
+    {{- fail (print "cannot replace " $old " servers of ZooKeeper, because this chart runs 1, 3, 5 or 7. First set replicaCount to " $possible " with ZooKeeper's chart, and wait until all servers have joined") }}
+  {{- else if or (ne $old (int .spec.replicas)) (ne $old (int .spec.voters)) }}
+    {{- fail (print "cannot change the number of servers while ZooKeeper is replaced: keep replicaCount at " $old (empty .values.ensemble.voters | ternary "" " without ensemble.voters") ", and change it in a later upgrade") }}
   {{- end }}
   {{- $settings := .spec.access.settings }}
   {{- $needs := dict "ZOO_ENABLE_AUTH" (list "zke.usersFile" "logins" "auth.client") "ZOO_TLS_CLIENT_ENABLE" (list "secureClientPort" "TLS" "tls.client") }}
