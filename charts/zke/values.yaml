@@ -50,7 +50,7 @@ global:
   defaultStorageClass: ""
   compatibility:
     openshift:
-      # Ignore the user and group ids below: auto (on OpenShift), force or disabled.
+      # Ignore the user and group ids below: auto (on OpenShift), force or disabled. `helm template` needs force there.
       adaptSecurityContext: auto
 
 # An image or a tag of ZooKeeper is ignored, and so is the tag latest.

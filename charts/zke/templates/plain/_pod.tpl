@@ -17,8 +17,8 @@
 {{- $user := include "zke.isDropIn" $root | empty | ternary 10001 1001 }}
 {{- $ids := dict "runAsUser" $user "runAsGroup" $user "fsGroup" $user }}
 {{- $context := include "zke.securityContext" (list $root $ids) | fromJson }}
-{{- /* With SELinux, the pod of a backup can mount the claim of a running member only if it has the same level. */}}
-{{- if $context.runAsUser }}
+{{- /* With SELinux, the pod of a backup can mount the claim of a running member only if it has the same level. OpenShift assigns one. */}}
+{{- if and $context.runAsUser (not ($root.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
   {{- $hash := include "zke.namespace" $root | adler32sum | int64 }}
   {{- $_ := set $context "seLinuxOptions" (dict "level" (printf "s0:c%d,c%d" (mod $hash 512) (add 512 (mod (div $hash 65536) 512)))) }}
 {{- end }}
