@@ -2,6 +2,7 @@
 
 mod manual;
 mod numbers;
+mod swap;
 
 use std::fs;
 
@@ -77,6 +78,7 @@ fn a_mistake_warns_and_a_value_for_security_acts_or_is_refused() -> Result<()> {
         ("ensemble.voter=1", true, "voter is ignored"),
         ("persistence.enabled=false", true, "the data is in emptyDir"),
         ("image.registry=own.example,image.repository=bitnami/zookeeper", true, "own.example is replaced"),
+        ("replicaCount=4", true, "first set replicaCount to 5 with ZooKeeper's chart"),
         ("resourcesPreset=micro", true, "memory: 384Mi"),
         ("networkPolicy.allowExternalEgress=false", true, "[Ingress, Egress]"),
         (&format!("{open},ensemble.allowOpenMemberPort=true"), true, "ZKD_ZKE_USERNAMES"),
@@ -100,6 +102,23 @@ fn a_mistake_warns_and_a_value_for_security_acts_or_is_refused() -> Result<()> {
     let login = "auth.enabled=true,auth.clientUser=a,auth.clientPassword=hidden";
     let tls = "tls.client.enabled=true,tls.client.existingSecret=s,tls.client.keystorePassword=hidden";
     ensure!(!render(&["--set", login, "--set", tls])?.contains("hidden"));
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn openshift_assigns_the_selinux_level() -> Result<()> {
+    for (api, adapt, expected) in [
+        ("v1", "auto", [true, true]),
+        ("v1", "force", [false, false]),
+        ("security.openshift.io/v1", "auto", [false, false]),
+        ("security.openshift.io/v1", "disabled", [true, false]),
+    ] {
+        let value = format!("global.compatibility.openshift.adaptSecurityContext={adapt}");
+        let text = render(&["--api-versions", api, "--set", &value])?;
+        let found = ["runAsUser: 1001", "seLinuxOptions"].map(|field| text.contains(field));
+        ensure!(found == expected, "{api}, {adapt}: {found:?}");
+    }
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Tests `charts/zke` as the dependency of the chart in `shop`, for a user who has only a namespace.
 
 mod changes;
+mod kept;
 mod swap;
 mod tasks;
 mod tenant;

@@ -1,0 +1,63 @@
+//! What the chart keeps of Bitnami's release without a cluster, and where it warns instead.
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::{object, render, warnings};
+
+fn objects(values: &str, kind: &str) -> Result<Vec<Value>> {
+    let text = render(&["--set", values])?;
+    let found = text.split("\n---").filter(|text| text.contains(&format!("\nkind: {kind}\n")));
+    found.map(|text| Ok(serde_saphyr::from_str(text)?)).collect()
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn the_chart_warns_until_the_values_decide_on_limits_and_the_account() -> Result<()> {
+    for (values, expected) in [
+        ("logLevel=INFO", [true, true]),
+        ("resources.limits.memory=1Gi", [false, true]),
+        ("resourcesPreset=micro,serviceAccount.create=false", [false, true]),
+        ("serviceAccount.name=default", [true, false]),
+        ("resourcesPreset=micro", [false, false]),
+        ("resourcesPreset=none", [false, false]),
+        ("ensemble.dropIn=false,ensemble.useOperator=false", [false, false]),
+    ] {
+        let said = warnings(&render(&["--set", values])?)?.concat();
+        let found = ["resourcesPreset=micro", "serviceAccount.name=default"].map(|text| said.contains(text));
+        ensure!(found == expected, "{values}: {said}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn an_account_has_its_annotations_and_default_is_never_created() -> Result<()> {
+    ensure!(objects("serviceAccount.name=default", "ServiceAccount")?.is_empty());
+    for name in ["", "other"] {
+        let values = format!("serviceAccount.name={name},serviceAccount.annotations.role=a");
+        ensure!(object(&values, "ServiceAccount")?["metadata"]["annotations"]["role"] == "a", "{name}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn the_services_have_the_labels_of_bitnamis_chart() -> Result<()> {
+    let values = "metrics.enabled=true,service.headless.servicenameOverride=all,commonLabels.app\\.kubernetes\\.io/name=own";
+    let mut found = json!({});
+    for service in objects(values, "Service")? {
+        let Value::String(name) = &service["metadata"]["name"] else { continue };
+        let label = |key: &str| service["metadata"]["labels"][format!("app.kubernetes.io/{key}")].clone();
+        found[name] = json!([label("name"), label("component")]);
+    }
+    let expected = json!({
+        "shop-zookeeper": ["own", "zookeeper"],
+        "shop-zookeeper-all": ["own", "zookeeper"],
+        "shop-zookeeper-headless": ["own", "zookeeper"],
+        "shop-zookeeper-metrics": ["own", "metrics"],
+        "shop-zookeeper-client": ["zookeeper", null],
+    });
+    ensure!(found == expected, "{found:#}");
+    Ok(())
+}
