@@ -6,6 +6,9 @@
 //! - Any other pod is also ready while it is certain that nobody serves, so that a correction reaches the broken pods
 //!   below it. A server that is only silent may be part of a quorum.
 //! - So is a pod that [waits for a swap](swap), or has handed its data back.
+//! - A member that was ready stays so for a [`grace`] after it has lost its lease.
+
+mod grace;
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -38,6 +41,10 @@ pub(crate) struct Readiness {
     has_shrunk: AtomicBool,
     /// Set from the moment at which the next ZooKeeper may be replaced, until this member serves.
     awaits_swap: AtomicBool,
+    /// Whether the member was ready at the last probe. A pod that only lets an update pass does not count.
+    was_ready: AtomicBool,
+    /// `syncLimit` × `tickTime`.
+    grace_max: Duration,
     started: Instant,
 }
 
@@ -98,12 +105,36 @@ impl Readiness {
             has_reached_all: false.into(),
             has_shrunk: false.into(),
             awaits_swap: false.into(),
+            was_ready: false.into(),
+            grace_max: Duration::from_millis(config.client_options.tick_ms.unsigned_abs().into())
+                * config.sync_limit_ticks.unsigned_abs(),
             started: Instant::now(),
         })
     }
 
+    /// Answers a probe: returns why the pod is not ready. `problem` is why its member does not serve or complete writes.
+    pub(crate) fn probe(
+        &self,
+        member: &MemberHandle,
+        status: &MemberStatus,
+        problem: Option<String>,
+    ) -> Option<String> {
+        let seen = grace::Observation {
+            was_ready: self.was_ready.load(Relaxed),
+            serving: status.serving,
+            stalled: status.stalled,
+            without_lease: Duration::from_millis(member.without_lease_ms()),
+            disk_stall: member.disk_stall(),
+        };
+        let has_role = status.is_voter() || !self.needs_vote();
+        let problem = problem.filter(|_| !(has_role && grace::applies(seen, self.grace_max)));
+        let problem = problem.or_else(|| self.obstacle(status));
+        self.was_ready.store(problem.is_none(), Relaxed);
+        problem.filter(|_| !self.lets_update_pass(status))
+    }
+
     /// Whether the pod is ready although its member does not serve.
-    pub(crate) fn lets_update_pass(&self, status: &MemberStatus) -> bool {
+    fn lets_update_pass(&self, status: &MemberStatus) -> bool {
         let is_swapping = self.awaits_swap.load(Relaxed)
             || matches!(status.serving, Serving::No(NotServing::HandingBack | NotServing::HandedBack));
         is_swapping && !self.is_first()
@@ -119,7 +150,7 @@ impl Readiness {
     }
 
     /// Returns why the pod is not ready, although its member serves.
-    pub(crate) fn obstacle(&self, status: &MemberStatus) -> Option<String> {
+    fn obstacle(&self, status: &MemberStatus) -> Option<String> {
         if !self.has_reached_all.load(Relaxed) {
             return Some(
                 "this member has not reached all others yet: DNS may still have their old addresses"

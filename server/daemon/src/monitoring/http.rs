@@ -16,7 +16,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, options};
-use zke_consensus::Serving;
+use zke_consensus::{MemberStatus, Serving};
 
 use crate::chart::readiness::Readiness;
 use crate::daemon::Daemon;
@@ -73,22 +73,28 @@ async fn readyz(State(daemon): State<Arc<Daemon>>) -> Answer {
 
 /// Returns why this member is not ready; `None` if it is.
 fn unready(daemon: &Daemon) -> Option<String> {
-    let (status, in_chart) = (daemon.clients.member.status(), daemon.in_chart.as_ref());
     if daemon.clients.stop.is_cancelled() {
         return Some("this process is stopping".to_owned());
     }
-    if in_chart.is_some_and(|pod| pod.lets_update_pass(&status)) {
-        return None;
+    let status = daemon.clients.member.status();
+    let problem = member_problem(daemon, &status);
+    match &daemon.in_chart {
+        Some(pod) => pod.probe(&daemon.clients.member, &status, problem),
+        None => problem,
     }
+}
+
+/// Returns why this member does not serve, lacks its vote, or does not complete writes.
+fn member_problem(daemon: &Daemon, status: &MemberStatus) -> Option<String> {
     if let Serving::No(reason) = status.serving
         && !status.serving.is_ready()
     {
         return daemon.clients.member.swap().and_then(|swap| swap.problem()).or(Some(reason.to_string()));
     }
-    if !status.is_voter() && in_chart.is_none_or(Readiness::needs_vote) {
+    if !status.is_voter() && daemon.in_chart.as_ref().is_none_or(Readiness::needs_vote) {
         return Some("this member has no vote yet".to_owned());
     }
-    status.stalled.map(|reason| reason.to_string()).or_else(|| in_chart?.obstacle(&status))
+    status.stalled.map(|reason| reason.to_string())
 }
 
 async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {

@@ -1,13 +1,17 @@
 //! Servers with the settings of the Helm chart without the operator, after a change of their number.
 
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use zke_kit::wait::wait_until;
 use zke_test_client::raw::{self, Raw};
 use zke_zookeeper_files::FENCE;
 
+use super::LIMIT;
+use super::slow_disk::http;
 use crate::ensemble::Members;
+use crate::fetch::get;
 
 /// Without the chart's key, a majority with these lines would create an ensemble after half a second.
 const CHART: &str =
@@ -43,6 +47,45 @@ fn added_servers_join_the_ensemble_and_a_needed_member_delays_its_stop() {
     start_first(&mut members, false);
     assert!(members[1].wait_end().unwrap().success());
     assert!(!members[1].log().contains("grace period"));
+}
+
+/// The disruption budget counts the member that is cut off, so Kubernetes may evict another one.
+#[test]
+fn a_member_that_is_cut_off_stays_ready_for_a_while_and_the_delayed_stop_protects_the_quorum() {
+    const GRACE: Duration = Duration::from_secs(6);
+    let mut members = Members::configure(3, &format!("{CHART}syncLimit=12\n"));
+    let ((address, lines), cut) = (http(), members[0].data().with_extension("fault"));
+    let is_ready = || get(address, "/readyz").0 == 200;
+    members[0].edit(|text| format!("{text}\n{lines}")).unwrap();
+    members.launch_with_fault(0, "ZKE_BLOCK_RAFT", cut.to_str().unwrap());
+    (1..3).for_each(|member| members[member].launch().unwrap());
+    members.wait_serving().unwrap();
+    wait_until("the first member is ready", LIMIT, is_ready).unwrap();
+
+    std::fs::write(&cut, "").unwrap();
+    wait_until("its lease ends", LIMIT, || members[0].mode().is_none()).unwrap();
+    let lost = Instant::now();
+    assert!(is_ready());
+    (1..3).for_each(|member| members[member].wait_serving().unwrap());
+    members[1].signal(Signal::TERM).unwrap();
+    members[1].wait_logged("delaying the stop", 1).unwrap();
+    Raw::connect(members[2].address).0.call(raw::create("/written", "", 0)).unwrap();
+    wait_until("the grace ends", LIMIT, || !is_ready()).unwrap();
+    assert!((GRACE / 2..GRACE * 3 / 2).contains(&lost.elapsed()), "{:?}", lost.elapsed());
+    assert!(members[1].mode().is_some());
+
+    std::fs::remove_file(&cut).unwrap();
+    assert!(members[1].wait_end().unwrap().success());
+    assert!(!members[1].log().contains("grace period"));
+    wait_until("the first member is ready again", LIMIT, is_ready).unwrap();
+
+    [2, 0].into_iter().for_each(|member| members[member].kill().unwrap());
+    members[0].launch().unwrap();
+    wait_until("the restarted member has loaded its data", LIMIT, || {
+        std::net::TcpStream::connect(address).is_ok() && !get(address, "/readyz").1.contains("loading")
+    })
+    .unwrap();
+    assert!(!is_ready());
 }
 
 #[test]
