@@ -9,6 +9,7 @@ mod dockerfile;
 mod documents;
 mod ensemble;
 mod fields;
+mod flux;
 mod import;
 mod kerberos;
 mod life;

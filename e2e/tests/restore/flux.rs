@@ -1,21 +1,13 @@
-//! The real Flux applies `examples/gitops/zookeeper-bucket` again after its namespace was deleted. Its controllers and
-//! the Git server run on this machine's loopback address.
-
-use std::fs::{self, File};
+//! The real Flux applies `examples/gitops/zookeeper-bucket` again after its namespace was deleted.
 
 use anyhow::{Result, ensure};
-use tempfile::TempDir;
-use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
-use zke_e2e::go;
 use zke_e2e::network::HOST;
 use zke_e2e::scenario::Scenario;
-use zke_kit::ports::free_ports;
-use zke_kit::process::{Running, attached};
-use zke_kit::progress::Progress;
 use zke_kit::stores::{BUCKET, SECRET_KEY, Store};
 use zke_kit::wait::wait_for;
 
+use crate::flux::Flux;
 use crate::restore::buckets::{destination, encryption};
 use crate::restore::{text, zke};
 
@@ -23,7 +15,7 @@ use crate::restore::{text, zke};
 #[ignore = "needs the local cluster: cargo xtask test --only git-ops"]
 fn flux_brings_the_data_back_after_the_namespace_was_deleted() -> Result<()> {
     let (scenario, store) = (Scenario::visit("zookeeper")?, Store::s3_on(HOST)?);
-    let flux = Flux::start(&scenario, &store)?;
+    let flux = start(&scenario, &store)?;
     let ensemble = Ensemble::existing(&scenario, "main");
     let waits_for = |cause: &str| {
         wait_for(cause, READY_LIMIT, || {
@@ -65,79 +57,20 @@ fn flux_brings_the_data_back_after_the_namespace_was_deleted() -> Result<()> {
     Ok(())
 }
 
-/// The controllers and their repository. Everything is removed from the cluster when this value is dropped.
-struct Flux<'a> {
-    scenario: &'a Scenario,
-    processes: Vec<Running>,
-    folder: TempDir,
-}
-
-impl<'a> Flux<'a> {
-    fn start(scenario: &'a Scenario, store: &Store) -> Result<Self> {
-        let (checkout, progress) = (&scenario.checkout, Progress::default());
-        let (programs, git_server) = (go::flux(checkout, &progress)?, go::git_server(checkout, &progress)?);
-        let ports = free_ports(2)?;
-        let [git, storage] = [0, 1].map(|index| format!("127.0.0.1:{}", ports[index]));
-        // A namespace that the test has not created must not be deleted.
-        scenario.kubectl.run("create namespace zookeeper")?;
-        scenario.kubectl.run("create namespace flux-system")?;
-        let mut flux = Self { scenario, processes: Vec::new(), folder: TempDir::new()? };
-        let (examples, endpoint) = (checkout.path("examples/gitops"), store.endpoint());
-        // The operator is installed already. The quota has room for the members and one small Job.
-        flux.run(&format!(
-            r#"kubectl config view --flatten >kubeconfig
-            mkdir crds platform.git; cd platform.git; cp -r '{0}/flux' .; cp -r '{0}/zookeeper-bucket' zookeeper
-            rm flux/operator.yaml
-            sed -i '/healthChecks/,$d; s,https://git.example.com,http://{git},; s/nterval: .*/nterval: 10s/; s/timeout: .*/timeout: 30s/' flux/*
-            sed -i 's,zk-backups,{BUCKET},; s,region: .*,endpoint: "{endpoint}",' zookeeper/*
-            echo '  resources: {{requests: {{memory: 64Mi}}, limits: {{memory: 512Mi}}}}' >>zookeeper/ensemble.yaml
-            kubectl create quota team --hard=limits.memory=1792Mi --dry-run=client --output=yaml >zookeeper/quota.yaml
-            git init --initial-branch main; git add --all
-            git -c user.name=test -c user.email=test@example.com commit --no-gpg-sign --message install"#,
-            examples.display()
-        ))?;
-        flux.spawn("git", &format!("'{}' {git}", git_server.display()))?;
-        let of_source =
-            format!(r#"--storage-path="$PWD" --storage-addr={storage} --storage-adv-addr={storage}"#);
-        for (name, options) in [("source-controller", of_source.as_str()), ("kustomize-controller", "")] {
-            let sources = go::sources(checkout, go::FLUX, &format!("github.com/fluxcd/{name}"))?;
-            flux.run(&format!(
-                "cp '{}'/config/crd/bases/* crds; kubectl apply --server-side -f crds; kubectl wait --for=condition=Established -f crds",
-                sources.display()
-            ))?;
-            let common = "--metrics-addr=0 --health-addr=0 --requeue-dependency=2s";
-            flux.spawn(name, &format!("'{}/{name}' {common} {options}", programs.display()))?;
-        }
-        flux.run("kubectl apply --filename platform.git/flux/root.yaml")?;
-        Ok(flux)
-    }
-
-    fn run(&self, commands: &str) -> Result<()> {
-        typed(self.scenario, &format!("cd '{}'\n{commands}", self.folder.path().display())).map(drop)
-    }
-
-    fn spawn(&mut self, name: &str, command: &str) -> Result<()> {
-        let logs = self.scenario.checkout.path("target/test-logs/gitops");
-        fs::create_dir_all(&logs)?;
-        let log = File::create(logs.join(format!("rebuild-{name}.log")))?;
-        let variables = r#"PATH="$PATH" HOME="$PWD" TMPDIR="$PWD" KUBECONFIG="$PWD/kubeconfig" RUNTIME_NAMESPACE=flux-system AWS_EC2_METADATA_DISABLED=true"#;
-        let mut process = attached();
-        process
-            .args(["sh", "-c", &format!("exec env -i {variables} {command}")])
-            .current_dir(self.folder.path());
-        self.processes.push(Running(process.stdout(log.try_clone()?).stderr(log).spawn()?));
-        Ok(())
-    }
-}
-
-impl Drop for Flux<'_> {
-    fn drop(&mut self) {
-        // The controllers still run, so they remove their finalizers.
-        for objects in ["--filename crds", "namespace flux-system zookeeper"] {
-            if let Err(error) = self.run(&format!("kubectl delete {objects} --ignore-not-found --timeout=2m"))
-            {
-                println!("cannot clean up: {error:#}");
-            }
-        }
-    }
+fn start<'a>(scenario: &'a Scenario, store: &Store) -> Result<Flux<'a>> {
+    let mut flux = Flux::start(scenario, &["source", "kustomize"])?;
+    flux.create_namespace("zookeeper")?;
+    let (examples, endpoint, git) = (scenario.checkout.path("examples/gitops"), store.endpoint(), &flux.git);
+    // The operator is installed already. The quota has room for the members and one small Job.
+    flux.commit(&format!(
+        r#"cp -r '{0}/flux' .; cp -r '{0}/zookeeper-bucket' zookeeper
+        rm flux/operator.yaml
+        sed -i '/healthChecks/,$d; s,https://git.example.com,http://{git},; s/nterval: .*/nterval: 10s/; s/timeout: .*/timeout: 30s/' flux/*
+        sed -i 's,zk-backups,{BUCKET},; s,region: .*,endpoint: "{endpoint}",' zookeeper/*
+        echo '  resources: {{requests: {{memory: 64Mi}}, limits: {{memory: 512Mi}}}}' >>zookeeper/ensemble.yaml
+        kubectl create quota team --hard=limits.memory=1792Mi --dry-run=client --output=yaml >zookeeper/quota.yaml"#,
+        examples.display()
+    ))?;
+    flux.run("kubectl apply --filename platform.git/flux/root.yaml")?;
+    Ok(flux)
 }
