@@ -83,7 +83,7 @@ impl<'a> OldServers<'a> {
     }
 }
 
-/// A chart that runs ZooKeeper 3.9 as Bitnami's does, with the image of the project `e2e/java`.
+/// A chart that runs ZooKeeper 3.9 as Bitnami's does, with the image of the project `e2e/bitnami`.
 pub struct OldChart {
     pub folder: PathBuf,
     class_path: String,
@@ -92,9 +92,16 @@ pub struct OldChart {
 impl OldChart {
     const IMAGE: &str = "zkensemble.dev/zookeeper:1";
 
-    /// Builds and imports the image.
+    /// Builds and imports the image, and lets the nodes accept pods with Bitnami's presets.
     pub fn prepare(checkout: &Checkout, cluster: &Cluster) -> Result<Self> {
-        let java = Java::build(&checkout.path("e2e/java"), &Progress::default())?;
+        // Each preset requests ephemeral storage, which the local kubelets neither measure nor report.
+        let storage = json!({"ephemeral-storage": "100Gi"});
+        let patch = json!({"status": {"capacity": storage, "allocatable": storage}}).to_string();
+        let kubectl = cluster.kubectl();
+        for node in kubectl.run("get nodes --output=name")?.lines() {
+            kubectl.call(["patch", node, "--subresource=status", "--patch", &patch]).run()?;
+        }
+        let java = Java::build(&checkout.path("e2e/bitnami"), &Progress::default())?;
         cluster.import(&java_image(Self::IMAGE, &java)?)?;
         Ok(Self { folder: checkout.path("e2e/tests/pods/old-zookeeper"), class_path: java.class_path() })
     }

@@ -3,7 +3,11 @@ java: {image: "", classPath: ""}
 replicaCount: 1
 dataLogDir: ""
 commonLabels: {}
+logLevel: ERROR
+# As in chart 13, these limits apply unless resources is set. `helm get values` does not show them.
+resourcesPreset: micro
 resources: {}
+metrics: {enabled: false}
 persistence: {labels: {}}
 # The only user is app, with the password secret.
 auth: {client: {enabled: false}}

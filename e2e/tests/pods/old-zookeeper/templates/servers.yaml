@@ -1,6 +1,9 @@
 {{- $name := print .Release.Name "-zookeeper" }}
 {{- $selector := dict "app.kubernetes.io/name" "zookeeper" "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/component" "zookeeper" }}
 {{- $labels := merge dict $selector .Values.commonLabels | toJson }}
+{{- $requests := dict "cpu" "250m" "memory" "256Mi" "ephemeral-storage" "50Mi" }}
+{{- $limits := dict "cpu" "375m" "memory" "384Mi" "ephemeral-storage" "2Gi" }}
+{{- $presets := dict "none" dict "micro" (dict "requests" $requests "limits" $limits) }}
 {{- range list "" "-headless" }}
 apiVersion: v1
 kind: Service
@@ -15,6 +18,15 @@ spec:
   - {name: tcp-client, port: 2181, targetPort: client}
   - {name: tcp-follower, port: 2888, targetPort: follower}
   - {name: tcp-election, port: 3888, targetPort: election}
+---
+{{- end }}
+{{- if .Values.metrics.enabled }}
+apiVersion: v1
+kind: Service
+metadata: {name: {{ $name }}-metrics, labels: {{ set (fromJson $labels) "app.kubernetes.io/component" "metrics" | toJson }}}
+spec:
+  selector: {{ toJson $selector }}
+  ports: [{name: http-metrics, port: 9141, targetPort: metrics}]
 ---
 {{- end }}
 apiVersion: apps/v1
@@ -35,8 +47,8 @@ spec:
       - name: zookeeper
         image: {{ .Values.java.image }}
         args:
-        - -Xmx300m
-        - -Dorg.slf4j.simpleLogger.defaultLogLevel=error
+        - -Xmx200m
+        - -Dorg.slf4j.simpleLogger.defaultLogLevel={{ lower .Values.logLevel }}
         - -XX:TieredStopAtLevel=1
         - -XX:+UseSerialGC
         - -cp
@@ -48,7 +60,6 @@ spec:
           initLimit=10
           syncLimit=5
           quorumListenOnAllIPs=true
-          admin.enableServer=false
           4lw.commands.whitelist=srvr,mntr,ruok
           {{- with .Values.dataLogDir }}
           dataLogDir={{ . }}
@@ -57,10 +68,17 @@ spec:
           server.{{ add1 . }}={{ $name }}-{{ . }}.{{ $name }}-headless.{{ $.Release.Namespace }}.svc.cluster.local:2888:3888;2181
           {{- end }}
         env: [{name: ZOO_ENABLE_AUTH, value: {{ ternary "yes" "no" .Values.auth.client.enabled | quote }}}]
-        ports: [{name: client, containerPort: 2181}, {name: follower, containerPort: 2888}, {name: election, containerPort: 3888}]
+        ports:
+        - {name: client, containerPort: 2181}
+        - {name: follower, containerPort: 2888}
+        - {name: election, containerPort: 3888}
+        - {name: http-admin, containerPort: 8080}
+        {{- if .Values.metrics.enabled }}
+        - {name: metrics, containerPort: 9141}
+        {{- end }}
         {{- /* Like ruok, the election port shows that the data is loaded, and needs no quorum. */}}
         readinessProbe: {tcpSocket: {port: {{ eq (int .Values.replicaCount) 1 | ternary 2181 3888 }}}, periodSeconds: 1}
-        resources: {{ toJson .Values.resources }}
+        resources: {{ .Values.resources | default (get $presets .Values.resourcesPreset) | toJson }}
         securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         volumeMounts:
         - {name: data, mountPath: /bitnami/zookeeper}

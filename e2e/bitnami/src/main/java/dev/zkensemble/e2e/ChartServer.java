@@ -11,7 +11,12 @@ public final class ChartServer {
     public static void main(String[] arguments) throws Exception {
         Path data = Files.createDirectories(Path.of("/bitnami/zookeeper/data"));
         int ordinal = Integer.parseInt(System.getenv("HOSTNAME").replaceAll(".*-", ""));
-        Files.writeString(data.resolve("myid"), ordinal + 1 + "\n");
+        // Bitnami's script takes any file for a sign that the id was written before.
+        try (var files = Files.list(data)) {
+            if (files.findAny().isEmpty()) {
+                Files.writeString(data.resolve("myid"), ordinal + 1 + "\n");
+            }
+        }
         String lines = "dataDir=" + data + "\n" + String.join("\n", arguments);
         if ("yes".equals(System.getenv("ZOO_ENABLE_AUTH"))) {
             useLogin("Server", "user_app=\"secret\"");
