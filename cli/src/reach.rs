@@ -153,7 +153,15 @@ impl ConnectOptions {
                 unmanaged.as_ref().and_then(Unmanaged::secure_port).unwrap_or(SECURE_CLIENT_PORT);
             let pods = managed.iter().flat_map(|it| &it.status.members).map(|pod| pod.name.clone());
             let pods = pods.chain(unmanaged.iter().flat_map(Unmanaged::pods));
-            let members = pods.map(|pod| member(pod, Route::Pod(cluster.clone(), secure_port))).collect();
+            let route = |name: &str| match unmanaged
+                .iter()
+                .flat_map(Unmanaged::zookeepers)
+                .find(|pod| pod.name == name)
+            {
+                Some(pod) => Route::ZooKeeperPod(cluster.clone(), pod),
+                None => Route::Pod(cluster.clone(), secure_port),
+            };
+            let members = pods.map(|pod| member(pod.clone(), route(&pod))).collect();
             return Ok(Target { place: self, managed, unmanaged, members });
         }
         let kubeconfig = self.kubeconfig.as_ref().map(|_| "--kubeconfig");

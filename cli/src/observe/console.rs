@@ -41,10 +41,11 @@ pub struct Console {
 pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result<()> {
     let mut members = target.reachable().await?;
     members.retain(|(_, summary)| asked.member.as_ref().is_none_or(|name| *name == summary.name));
+    members.retain(|(member, _)| !member.is_zookeeper_pod());
     let best =
         members.iter().max_by_key(|(member, summary)| (member.has_socket(), leads(summary), summary.serving));
     let (member, _) =
-        best.ok_or_else(|| Exit::NotFound.because("no member with this name answers: see zke status"))?;
+        best.ok_or_else(|| Exit::NotFound.because("no zkd answers, or none with this name: see zke status"))?;
     let Route::Pod(cluster, _) = &member.route else {
         let port = asked.port.unwrap_or(HTTP_PORT);
         let host = member.name.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);

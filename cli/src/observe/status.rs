@@ -6,6 +6,7 @@ mod overview;
 #[cfg(test)]
 mod released;
 mod rollout;
+mod swap;
 #[cfg(test)]
 mod tests;
 
@@ -50,7 +51,16 @@ pub async fn collect(target: &Target<'_>) -> Overview {
         managed.map(|one| KubernetesStatus { status: &one.status, is_current: is_observed(&one.object) });
     let mut overview = compose(name, &answers, reported, Timestamp::now());
     if let Some(ensemble) = &target.unmanaged {
-        overview.note = rollout::advice(&ensemble.set, &ensemble.running_pods().await.unwrap_or_default());
+        overview.rolled_back = ensemble.is_rolled_back();
+        overview.note = rollout::advice(&ensemble.set, ensemble.first_seen.as_deref().unwrap_or_default());
+        match &ensemble.first_seen {
+            Ok(_) => swap::describe(
+                &mut overview,
+                &Vec::from_iter(ensemble.pods()),
+                &Vec::from_iter(ensemble.zookeepers()),
+            ),
+            Err(error) => swap::describe_unknown(&mut overview, &sentence(error)),
+        }
     }
     overview
 }
@@ -122,6 +132,8 @@ fn compose(
         }),
         operator,
         follow,
+        rolled_back: false,
+        situation: None,
     }
 }
 
@@ -158,6 +170,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
         problem: summary.problem.clone().or(advice),
         warning: summary.warning.clone(),
         swap: summary.swap,
+        zookeeper: false,
     }
 }
 

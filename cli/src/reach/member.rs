@@ -19,6 +19,7 @@ use zke_storage::disk::links;
 
 use super::cluster::Cluster;
 use super::login::Tls;
+use super::unmanaged::zookeeper_pod::ZooKeeperPod;
 use super::{CLIENT_PORT, HTTP_PORT, within, words};
 use crate::exit::Exit;
 
@@ -38,18 +39,25 @@ pub struct Member {
 pub enum Route {
     /// The number is the port for TLS.
     Pod(Cluster, u16),
+    /// A pod of the chart during a swap. It is asked only on its client port.
+    ZooKeeperPod(Cluster, ZooKeeperPod),
     Host(Option<Tls>),
     Socket(PathBuf),
 }
 
 impl Member {
     pub async fn summary(&self) -> Result<Summary> {
-        if !matches!(self.route, Route::Host(_)) {
-            return self.ask(InsightQuery::Summary).await;
+        match &self.route {
+            Route::Pod(..) | Route::Socket(_) => return self.ask(InsightQuery::Summary).await,
+            Route::ZooKeeperPod(_, ZooKeeperPod { name, stopped: Some(reason), .. }) => {
+                return Err(Exit::Unavailable
+                    .because(format!("ZooKeeper does not run ({reason}): see kubectl logs {name}")));
+            }
+            Route::ZooKeeperPod(..) | Route::Host(_) => {}
         }
         // Send `srvr` first, because ZooKeeper logs a warning for each unknown word.
         let basic = words::summary(&self.name, &self.send_word("srvr").await?)?;
-        if basic.serving && !basic.version.contains("zkd") {
+        if self.is_zookeeper_pod() || basic.serving && !basic.version.contains("zkd") {
             return Ok(words::with_mntr(basic, &self.send_word("mntr").await.unwrap_or_default()));
         }
         Ok(self.ask(InsightQuery::Summary).await.unwrap_or(basic))
@@ -58,7 +66,7 @@ impl Member {
     pub(super) async fn ask<T: DeserializeOwned>(&self, question: InsightQuery) -> Result<T> {
         let answer = match &self.route {
             Route::Pod(cluster, _) => self.fetch(cluster, &format!("{HTTP_PREFIX}{question}")).await?,
-            Route::Host(_) => self.send_word(&question.to_string()).await?,
+            Route::ZooKeeperPod(..) | Route::Host(_) => self.send_word(&question.to_string()).await?,
             Route::Socket(_) => {
                 let request = InspectRequest { question: question.to_string() };
                 self.admin(async |admin| admin.inspect(request).await).await?.answer
@@ -121,10 +129,15 @@ impl Member {
             Route::Socket(_) => Box::pin(self.summary()).await?.client_address.ok_or_else(|| {
                 Exit::Unavailable.because("this zkd has not opened its port for clients: see zke status")
             })?,
-            Route::Pod(..) | Route::Host(_) => self.name.clone(),
+            Route::Pod(..) | Route::ZooKeeperPod(..) | Route::Host(_) => self.name.clone(),
         };
-        let stream: Box<dyn Stream> = if let Route::Pod(cluster, secure_port) = &self.route {
-            Box::new(cluster.forward(&self.name, tls.map_or(CLIENT_PORT, |_| *secure_port)).await?)
+        let pod = match &self.route {
+            Route::Pod(cluster, secure_port) => Some((cluster, CLIENT_PORT, *secure_port)),
+            Route::ZooKeeperPod(cluster, pod) => Some((cluster, pod.client_port, pod.secure_port)),
+            Route::Host(_) | Route::Socket(_) => None,
+        };
+        let stream: Box<dyn Stream> = if let Some((cluster, port, secure_port)) = pod {
+            Box::new(cluster.forward(&self.name, tls.map_or(port, |_| secure_port)).await?)
         } else {
             let tcp = TcpStream::connect(&address).await.map_err(|error| Exit::Unavailable.wrap(error))?;
             tcp.set_nodelay(true)?;
@@ -134,6 +147,10 @@ impl Member {
             Some(tls) => tls.connect(&address, stream).await,
             None => Ok(stream),
         }
+    }
+
+    pub fn is_zookeeper_pod(&self) -> bool {
+        matches!(self.route, Route::ZooKeeperPod(..))
     }
 
     pub fn has_socket(&self) -> bool {

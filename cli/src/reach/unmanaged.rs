@@ -1,12 +1,16 @@
-//! An ensemble that the chart runs without the operator: a StatefulSet with a label.
+//! An ensemble that the chart runs without the operator: a StatefulSet with a label. A rollback to ZooKeeper removes the
+//! label from the StatefulSet first, and then from one pod after the other.
 
 pub mod volumes;
+pub mod zookeeper_pod;
 
 use anyhow::{Error, Result};
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 use zke_api::WITHOUT_OPERATOR_LABEL;
 
+use self::zookeeper_pod::ZooKeeperPod;
 use super::cluster::{Cluster, name_of};
 use crate::exit::Exit;
 
@@ -19,6 +23,8 @@ pub struct Unmanaged {
     pub cluster: Cluster,
     pub name: String,
     pub set: Value,
+    /// The pods of the StatefulSet at the time when it was found. The user may lack the right to list them.
+    pub first_seen: Result<Vec<Value>>,
 }
 
 impl Unmanaged {
@@ -30,11 +36,30 @@ impl Unmanaged {
         }
         let mut all = cluster.list::<StatefulSet>(WITHOUT_OPERATOR_LABEL).await.unwrap_or_default();
         all.retain(|set| name.is_none_or(|name| name == name_of(set)));
+        if all.is_empty() {
+            all = rolled_back(&cluster, name).await;
+        }
         if all.len() > 1 {
             return Err(cluster.several(&all));
         }
         let set = all.pop().ok_or(no_managed)?;
-        Ok(Self { cluster, name: name_of(&set).to_owned(), set })
+        let first_seen = pods_of(&cluster, &set).await;
+        Ok(Self { cluster, name: name_of(&set).to_owned(), set, first_seen })
+    }
+
+    /// Lists the pods of the StatefulSet again.
+    pub async fn running_pods(&self) -> Result<Vec<Value>> {
+        pods_of(&self.cluster, &self.set).await
+    }
+
+    /// Returns the pods that were seen to have ZooKeeper.
+    pub fn zookeepers(&self) -> impl Iterator<Item = ZooKeeperPod> {
+        self.first_seen.iter().flatten().filter_map(ZooKeeperPod::of)
+    }
+
+    /// Whether the StatefulSet is ZooKeeper's again.
+    pub fn is_rolled_back(&self) -> bool {
+        self.set["spec"]["template"]["metadata"]["labels"][WITHOUT_OPERATOR_LABEL].is_null()
     }
 
     pub fn expect_running(&self) -> Result<()> {
@@ -83,6 +108,34 @@ impl Unmanaged {
     pub fn full_name(&self) -> String {
         format!("{}/{}", self.cluster.namespace, self.name)
     }
+}
+
+/// Returns the StatefulSets that still have a pod with the label.
+async fn rolled_back(cluster: &Cluster, name: Option<&str>) -> Vec<Value> {
+    let pods = cluster.list::<Pod>(WITHOUT_OPERATOR_LABEL).await.unwrap_or_default();
+    if pods.is_empty() {
+        return Vec::new();
+    }
+    let mut sets = cluster.list::<StatefulSet>("").await.unwrap_or_default();
+    sets.retain(|set| {
+        name.is_none_or(|name| name == name_of(set)) && pods.iter().any(|pod| is_pod_of(set, pod))
+    });
+    sets
+}
+
+async fn pods_of(cluster: &Cluster, set: &Value) -> Result<Vec<Value>> {
+    let labels = set["spec"]["selector"]["matchLabels"].as_object().into_iter().flatten();
+    let selector = labels.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()));
+    let mut pods = cluster.list::<Pod>(&Vec::from_iter(selector).join(",")).await?;
+    pods.retain(|pod| is_pod_of(set, pod));
+    Ok(pods)
+}
+
+/// Compares the names, because a client may have the labels of the selector.
+fn is_pod_of(set: &Value, pod: &Value) -> bool {
+    name_of(pod)
+        .rsplit_once('-')
+        .is_some_and(|(name, ordinal)| name == name_of(set) && ordinal.parse::<u64>().is_ok())
 }
 
 pub fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -36,6 +36,12 @@ pub struct Overview {
     pub note: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follow: Option<FollowStatus>,
+    /// Whether the StatefulSet is ZooKeeper's again, while some pods still have zkd.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rolled_back: bool,
+    /// The headline after the name, if the pods show more than the answers of the members.
+    #[serde(skip)]
+    pub situation: Option<String>,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -63,6 +69,9 @@ pub struct Row {
     pub warning: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swap: Option<SwapStage>,
+    /// Whether this pod of the chart has ZooKeeper in place of zkd.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub zookeeper: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -119,6 +128,7 @@ impl Overview {
             [SwapStage::Waiting, SwapStage::HandingBack, SwapStage::HandedBack]
                 .map(|stage| self.members.iter().filter(|row| row.swap == Some(stage)).count());
         let (style, mut text) = match self.health {
+            _ if self.situation.is_some() => (DOUBTFUL, self.situation.clone().unwrap_or_default()),
             Health::Healthy => (GOOD, format!("is healthy: {serving}")),
             Health::Degraded => (DOUBTFUL, format!("is degraded: {serving}")),
             Health::Unavailable if matches!(operation, Some("PrepareRestore" | "Restore")) => {
@@ -168,8 +178,14 @@ impl Overview {
                 State::Unreachable => (BAD, '✗', "unreachable"),
                 State::NotAsked => (PLAIN, '?', "not asked"),
             };
+            let version = match row.zookeeper {
+                true => Some(
+                    format!("ZooKeeper {}", row.version.as_deref().unwrap_or_default()).trim().to_owned(),
+                ),
+                false => row.version.clone(),
+            };
             let [address, role, version] =
-                [&row.address, &row.role, &row.version].map(|text| cell(text.as_ref()));
+                [&row.address, &row.role, &version].map(|text| cell(text.as_ref()));
             let (name, uptime) = (format!("{sign} {}", row.name), cell(row.uptime_ms.map(age)));
             (
                 style,

@@ -17,7 +17,7 @@ fn released_optional_fields_of_the_status_keep_their_types() -> anyhow::Result<(
         health: Health::Degraded,
         leader: set(),
         leader_changes: Vec::new(),
-        members: vec![Row { problem: set(), ..Row::default() }],
+        members: vec![Row { problem: set(), zookeeper: true, ..Row::default() }],
         nodes: set(),
         data_bytes: set(),
         sessions: set(),
@@ -34,6 +34,8 @@ fn released_optional_fields_of_the_status_keep_their_types() -> anyhow::Result<(
             warnings: vec![String::new()],
             ..FollowStatus::default()
         }),
+        rolled_back: true,
+        situation: None,
     };
     let mut fields = Interface::new("zke-json-status");
     fields.add_json("status", &to_value(overview)?);

@@ -4,9 +4,12 @@ use serde_json::Value;
 
 use crate::reach::cluster::name_of;
 use crate::reach::unmanaged::named;
+use crate::reach::unmanaged::zookeeper_pod::ZooKeeperPod;
 
-/// Returns the advice for a StatefulSet without the operator.
+/// Returns the advice for a StatefulSet without the operator. It never names a pod of ZooKeeper: in a stopped swap, its
+/// replacement would not serve.
 pub fn advice(set: &Value, pods: &[Value]) -> Option<String> {
+    let pods = Vec::from_iter(pods.iter().filter(|pod| ZooKeeperPod::of(pod).is_none()));
     let is_stuck = |pod: &&Value| {
         pod["metadata"]["labels"]["controller-revision-hash"] != set["status"]["updateRevision"]
             && pod["metadata"]["deletionTimestamp"].is_null()
@@ -14,7 +17,7 @@ pub fn advice(set: &Value, pods: &[Value]) -> Option<String> {
                 .as_array()
                 .is_some_and(|all| all.iter().any(|it| it["type"] == "Ready" && it["status"] == "True"))
     };
-    let stuck: Vec<_> = pods.iter().filter(is_stuck).map(name_of).collect();
+    let stuck: Vec<_> = pods.iter().copied().filter(is_stuck).map(name_of).collect();
     if !stuck.is_empty() {
         let namespace = set["metadata"]["namespace"].as_str().unwrap_or_default();
         return Some(format!(
@@ -32,7 +35,7 @@ pub fn advice(set: &Value, pods: &[Value]) -> Option<String> {
             .iter()
             .any(|list| !named(&pod["spec"][list], "linkerd-proxy").is_null())
     };
-    pods.iter().any(has_proxy).then(|| "Linkerd has injected its proxy, so the NetworkPolicy blocks clients in the mesh: add linkerd.io/inject: disabled to podAnnotations".to_owned())
+    pods.into_iter().any(has_proxy).then(|| "Linkerd has injected its proxy, so the NetworkPolicy blocks clients in the mesh: add linkerd.io/inject: disabled to podAnnotations".to_owned())
 }
 
 fn waiting_reason(pod: &Value) -> Option<&str> {
@@ -44,6 +47,7 @@ fn waiting_reason(pod: &Value) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use zke_api::WITHOUT_OPERATOR_LABEL;
 
     use super::*;
 
@@ -51,10 +55,12 @@ mod tests {
     fn only_outdated_pods_that_are_not_ready_are_named() {
         let set = json!({"metadata": {"namespace": "n"}, "status": {"updateRevision": "new"}});
         let mut pods = [("zk-0", "old", "False"), ("zk-1", "old", "True"), ("zk-2", "new", "False")].map(|(name, revision, ready)| {
-            json!({"metadata": {"name": name, "labels": {"controller-revision-hash": revision}}, "status": {"conditions": [{"type": "Ready", "status": ready}]}})
+            json!({"metadata": {"name": name, "labels": {WITHOUT_OPERATOR_LABEL: "zk", "controller-revision-hash": revision}}, "status": {"conditions": [{"type": "Ready", "status": ready}]}})
         });
         assert!(advice(&set, &pods).unwrap().ends_with("kubectl --namespace n delete pod zk-0"));
         assert_eq!(advice(&set, &pods[1..]), None);
+        pods[0]["metadata"]["labels"][WITHOUT_OPERATOR_LABEL].take();
+        assert_eq!(advice(&set, &pods), None, "a pod of ZooKeeper");
         pods[1]["spec"] = json!({"initContainers": [{"name": "linkerd-proxy"}]});
         assert!(advice(&set, &pods[1..]).unwrap().contains("linkerd.io/inject"));
         pods[2]["status"]["phase"] = json!("Pending");

@@ -1,13 +1,14 @@
 //! The volumes of the members, and the temporary pod that runs `zkd` on one of them.
 
 use anyhow::{Context as _, Result};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, from_value, json};
 use zke_api::pod_access::{AZURE_IDENTITY_LABEL, needs_azure_identity};
 use zke_api::{Destination, ExtraMetadata, WITHOUT_OPERATOR_LABEL};
 
+use super::zookeeper_pod::ZooKeeperPod;
 use super::{MEMBERS_MAX, Unmanaged, items, named};
 use crate::exit::Exit;
 use crate::reach::cluster::name_of;
@@ -54,8 +55,15 @@ pub struct Task<'a> {
 }
 
 impl Unmanaged {
-    /// Returns the claims that exist, in the order of their members.
+    /// Returns the claims that exist, in the order of their members. Fails unless they all belong to zkd.
     pub async fn volumes(&self) -> Result<Vec<Volume>> {
+        if self.is_rolled_back() {
+            return Err(Exit::NotFound.because(format!(
+                "{} was rolled back to ZooKeeper: see zke status. If that happened without a hand-back, upgrade to zkd \
+                 again, and then repeat this command",
+                self.name
+            )));
+        }
         let own = |volume| named(&self.set["spec"]["template"]["spec"]["volumes"], volume);
         if own(DATA).get("emptyDir").is_some() {
             return Err(Exit::Usage.because(format!(
@@ -66,6 +74,11 @@ impl Unmanaged {
         }
         let (claims, pods) =
             (self.cluster.list::<PersistentVolumeClaim>("").await?, self.running_pods().await?);
+        if let Some(ZooKeeperPod { name, .. }) = pods.iter().find_map(ZooKeeperPod::of) {
+            return Err(Exit::Unavailable.because(format!(
+                "this command needs zkd in all pods, and {name} still has ZooKeeper: finish the swap first, see zke status"
+            )));
+        }
         let claim = |volume, ordinal| {
             let name = match own(volume)["persistentVolumeClaim"]["claimName"].as_str() {
                 Some(existing) => (ordinal == 0).then(|| existing.to_owned())?,
@@ -84,10 +97,6 @@ impl Unmanaged {
             Some(Volume { ordinal, member, claim: claim(DATA, ordinal)?.clone(), pod, log_claim })
         };
         Ok((0..MEMBERS_MAX).filter_map(volume).collect())
-    }
-
-    pub async fn running_pods(&self) -> Result<Vec<Value>> {
-        self.cluster.list::<Pod>(&format!("{WITHOUT_OPERATOR_LABEL}={}", self.name)).await
     }
 }
 
