@@ -9,7 +9,7 @@ use super::needs::Need::{
 use super::needs::{CHROMIUM, CPP, JAVA, PYTHON, UNPACKERS};
 use super::stage::Group::{Extended, Lint, Long, Quick};
 use super::stage::{Row, Use, stages};
-use super::work::{self, ENSEMBLES_AT_A_TIME, FLUX_REBUILD, KILLED_RESTORE, PROGRAMS_AT_A_TIME};
+use super::work::{self, ENSEMBLES_AT_A_TIME, KILLED_RESTORE, PROGRAMS_AT_A_TIME};
 use super::{links, linters};
 use crate::image::dockerfile;
 use crate::{console, differences, gaps, kazoo, local, migration, protos, torture, up};
@@ -157,10 +157,10 @@ stages! {
     },
     /// Long: install and operate an ensemble by commits, with Argo CD and with Flux.
     GitOps: Row {
-        needs: &[StoppedCluster, Amd64("its build of Argo CD"), KUBERNETES], minutes: 33,
+        needs: &[StoppedCluster, Amd64("its build of Argo CD"), KUBERNETES], minutes: 39,
         subject: "examples/gitops/ examples/argocd xtask/tests/gitops e2e/kubernetes/flux/ e2e/kubernetes/git-server/
-            docs/tasks/gitops e2e/tests/restore/flux",
-        ignored: &["xtask::gitops::", FLUX_REBUILD],
+            docs/tasks/gitops docs/tasks/swap.md e2e/tests/flux e2e/tests/restore/flux e2e/tests/pods/subchart/swap/flux",
+        ignored: &["xtask::gitops::", "e2e::restore::flux::", "e2e::pods::subchart::swap::flux::"],
         work: work::git_ops,
         ..ON_CLUSTER
     },
@@ -298,7 +298,8 @@ stages! {
     Swap: Row {
         minutes: 16,
         subject: "server/daemon/src/chart/swap server/daemon/src/admin/hand_back cli/src/operate/hand_back
-            charts/zke/templates/plain/_swap e2e/tests/pods/subchart/swap e2e/tests/pods/old-zookeeper/ docs/tasks/swap",
+            charts/zke/templates/plain/_swap e2e/tests/pods/subchart/swap e2e/tests/pods/old-zookeeper/ e2e/bitnami/
+            docs/tasks/swap",
         ignored: &["e2e::pods::subchart::swap::"],
         work: |run| run.on_cluster(2),
         ..FULL_CLUSTER

@@ -17,10 +17,6 @@ use crate::{console, up};
 pub const KILLED_RESTORE: &str =
     "e2e::restore::in_place::a_restore_goes_forward_if_the_operator_is_killed_at_each_step";
 
-/// The only test of GitOps that needs a running cluster instead of an empty one.
-pub const FLUX_REBUILD: &str =
-    "e2e::restore::flux::flux_brings_the_data_back_after_the_namespace_was_deleted";
-
 /// The checks of `deny.toml`. Advisories are left to `cargo xtask search`, because a new one must not fail an
 /// unrelated change.
 const DENY: [&str; 4] = ["check", "bans", "licenses", "sources"];
@@ -125,9 +121,10 @@ pub fn fuzz_targets(run: &Run<'_>) -> Result<()> {
 pub fn git_ops(run: &Run<'_>) -> Result<()> {
     up::build(run.checkout, run.progress)?;
     zke_cluster::go::flux(run.checkout, run.progress)?;
-    let (rebuild, others): (Vec<_>, Vec<_>) =
-        run.single()?.into_iter().partition(|test| test[0].name == FLUX_REBUILD);
-    programs::run(run.checkout, &others, 1, run.progress).and(run.with_cluster(&rebuild, 1))
+    // The tests of xtask start an empty cluster. The others need a running one.
+    let (empty, running): (Vec<_>, Vec<_>) =
+        run.single()?.into_iter().partition(|test| test[0].name.starts_with("xtask::"));
+    programs::run(run.checkout, &empty, 1, run.progress).and(run.with_cluster(&running, 1))
 }
 
 pub fn restores(run: &Run<'_>) -> Result<()> {
