@@ -97,6 +97,12 @@ pub struct Config {
     pub is_in_chart: bool,
     /// `zke.replaceZooKeeper`: whether this server continues with the files of ZooKeeper on its volume.
     pub replaces_zookeeper: bool,
+    /// `zke.acceptWrongDigest`: whether a swap uses files whose only flaw is that they do not match their digest.
+    pub accepts_wrong_digest: bool,
+    /// `zke.minServerId`: ZooKeeper's id for the first pod of the chart, for a hand-back. By default, `myid` shows it.
+    pub min_server_id: Option<u64>,
+    /// Whether the file has groups, weights or an oracle. zkd ignores them, but the ZooKeeper that it replaces did not.
+    pub has_weights: bool,
     /// `zke.firstStartNeedsAll`, which the two settings above imply: whether a new ensemble waits for all participants.
     pub first_start_needs_all: bool,
     /// `zke.maxStopDelayMs`: the longest time for which a server of the chart delays its stop.

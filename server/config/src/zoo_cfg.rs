@@ -264,6 +264,7 @@ fn finish(
     };
     let (is_in_chart, replaces_zookeeper) = (is_on("zke.helmChart")?, is_on("zke.replaceZooKeeper")?);
     let first_start_needs_all = is_on("zke.firstStartNeedsAll")? || is_in_chart || replaces_zookeeper;
+    let accepts_wrong_digest = is_on("zke.acceptWrongDigest")?;
     Ok(Config {
         data_dir: directories.data,
         log_dir: directories.log,
@@ -287,6 +288,13 @@ fn finish(
             && settings.take_as("zke.replaceEmptiedServers", Setting::bool)?.unwrap_or(true),
         is_in_chart,
         replaces_zookeeper,
+        accepts_wrong_digest,
+        min_server_id: settings
+            .take_as("zke.minServerId", read_from_zero)?
+            .map(|id| id.unsigned_abs().into()),
+        has_weights: ["group.", "weight.", "oraclePath"]
+            .iter()
+            .any(|key| settings.prefixed(key).next().is_some()),
         first_start_needs_all,
         // Kubernetes kills a pod after 30 seconds by default.
         stop_delay_max: Duration::from_millis(

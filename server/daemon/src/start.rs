@@ -446,7 +446,7 @@ async fn take_part(daemon: Arc<Daemon>) -> anyhow::Result<()> {
         }
         Ok(())
     };
-    tokio::try_join!(joining, member.run_hand_back(&listed).map(Ok)).map(drop)
+    tokio::try_join!(joining, member.run_swap(&listed).map(Ok)).map(drop)
 }
 
 #[cfg(test)]

@@ -354,6 +354,18 @@ pub const KEYS: &[(&str, Effect)] = &[
         ),
     ),
     (
+        "zke.acceptWrongDigest",
+        Differs(
+            "only zkd has this key: a swap also uses files of ZooKeeper whose only flaw is that they do not match their digest",
+        ),
+    ),
+    (
+        "zke.minServerId",
+        Differs(
+            "only zkd has this key: with zke.helmChart, the myid that a hand-back gives the first pod, if no volume shows it",
+        ),
+    ),
+    (
         "zke.firstStartNeedsAll",
         Differs(
             "only zkd has this key: empty servers create an ensemble only if all participants answer, instead of a majority after initLimit",

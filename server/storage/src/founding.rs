@@ -10,6 +10,8 @@ use crate::{Disk, StorageError};
 pub const PROMISES: RecordFile = RecordFile { name: "founding", magic: *b"zke-fnd\n" };
 /// The relation between the data of this disk and the files of ZooKeeper.
 pub const SWAP: RecordFile = RecordFile { name: "swap", magic: *b"zke-swp\n" };
+/// The facts about a swap for which [`SWAP`] has no room, because version 0.5.0 refuses a longer file.
+pub const SWAP_NOTES: RecordFile = RecordFile { name: "swap-notes", magic: *b"zke-swn\n" };
 
 const VERSION: u8 = 1;
 /// Maximum size of the file: enough for 255 servers with the longest host names.

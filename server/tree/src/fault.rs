@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 46] = [
+pub const MUTANTS: [&str; 49] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -80,6 +80,9 @@ pub const MUTANTS: [&str; 46] = [
     "no-fence",
     "any-copy-chosen",
     "export-while-serving",
+    "short-log-counted",
+    "weights-ignored",
+    "fence-trusted",
 ];
 
 /// Whether this mutant is enabled in this process.

@@ -182,6 +182,33 @@ impl Directory {
         last_ms.is_some_and(|ms| UNIX_EPOCH + Duration::from_millis(ms.max(0).unsigned_abs()) > time)
     }
 
+    /// Returns the highest zxid of a write that can be read, and the highest time in the newest log that has one.
+    /// Both are 0 if there is none. Damage only ends the reading of its file.
+    pub fn last_write(&self) -> Result<(i64, i64), DirectoryError> {
+        // No transaction has the counter 0.
+        let in_snapshot = self.snapshots.iter().map(|file| file.zxid).find(|zxid| *zxid as u32 != 0);
+        let mut last = None;
+        for file in self.logs.iter().rev() {
+            if let Ok(Some(mut log)) = Log::open(read(&file.path, &mut |_| {})?) {
+                while let Ok(Some((_, transaction))) = log.next() {
+                    let (zxid, time_ms) = last.unwrap_or((0, 0));
+                    last = Some((transaction.zxid.max(zxid), transaction.time_ms.max(time_ms)));
+                }
+            }
+            if last.is_some() {
+                break;
+            }
+        }
+        let (zxid, time_ms) = last.unwrap_or_default();
+        Ok((zxid.max(in_snapshot.unwrap_or_default()), time_ms))
+    }
+
+    /// Returns the position of the newest snapshot, if there is no log. The server may have had one elsewhere.
+    pub fn position_without_log(&self) -> Option<Position> {
+        let zxid = self.snapshots.first().filter(|_| self.logs.is_empty())?.zxid;
+        Some(Position { epoch: self.current_epoch.unwrap_or_else(|| epoch_of(zxid)), zxid })
+    }
+
     /// Returns the last transaction that the server has received.
     ///
     /// # Errors

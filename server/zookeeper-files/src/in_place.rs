@@ -1,10 +1,11 @@
-//! The only changes that zkd makes in the directories of a ZooKeeper server: the fence, and an export in place of its files.
+//! The only changes that zkd makes in the directories of a ZooKeeper server: the fence, an export in place of its files, and
+//! a missing `myid`.
 //!
 //! No file of ZooKeeper is deleted or rewritten. Each change is durable when it returns, and can be repeated after a
 //! crash. The folders stay, so they keep their owner, their permissions and any mount.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, BufReader, BufWriter, Write as _};
+use std::io::{self, BufReader, BufWriter, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
@@ -28,6 +29,9 @@ const STAGED: &str = "zkd-export.";
 const SET_ASIDE: &str = "set-aside-";
 /// A file in `dataLogDir` that ZooKeeper 3.6 and later delete when they load their data. Beside a snapshot, it has no other effect.
 const START_MARK: &str = "initialize";
+const MYID: &str = "myid";
+/// More than a valid `myid` has.
+const MYID_BYTES_MAX: u64 = 256;
 
 /// The `dataDir` and the `dataLogDir` of a server. They can be equal, and need not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,10 +99,29 @@ impl Place {
         put(&links::open_directory(&self.log_dir)?, START_MARK, |_| Ok(()))
     }
 
+    /// The number in the file `myid`. `None` if there is none, or if it cannot be read.
+    pub fn myid(&self) -> Option<u64> {
+        let file = links::open_file(&self.data_dir.join(MYID)).ok()?;
+        io::read_to_string(file.take(MYID_BYTES_MAX)).ok()?.trim().parse().ok()
+    }
+
+    /// Writes the file `myid`, and sets an earlier one aside. The images of ZooKeeper write it only to an empty directory.
+    pub fn put_myid(&self, id: u64) -> io::Result<()> {
+        let folder = links::open_directory(&self.data_dir)?;
+        match renameat(&folder, MYID, &folder, format!("{SET_ASIDE}{MYID}")) {
+            Ok(()) | Err(Errno::NOENT) => put(&folder, MYID, |file| writeln!(file, "{id}")),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Whether the server has run as part of an ensemble, and not in standalone mode.
+    pub fn has_voted(&self) -> bool {
+        self.data_dir.join(FOLDER).join("currentEpoch").exists()
+    }
+
     /// Whether ZooKeeper has left a sign of a start since [`Place::install`]. A standalone server before 3.6 leaves none.
     pub fn was_started(&self) -> bool {
-        matches!(self.log_dir.join(START_MARK).try_exists(), Ok(false))
-            || self.data_dir.join(FOLDER).join("currentEpoch").exists()
+        matches!(self.log_dir.join(START_MARK).try_exists(), Ok(false)) || self.has_voted()
     }
 
     pub fn has_logs(&self) -> io::Result<bool> {

@@ -88,7 +88,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                         tracing::warn!(
                             %ensemble,
                             "waiting for the leader of the ensemble that has added this server: start its other \
-                             servers, or give this one an empty directory if that ensemble is lost"
+                             servers. If that ensemble is lost, stop this server, and move the files of zkd aside"
                         );
                     }
                     R::sleep(CHECK_INTERVAL).await;
@@ -290,7 +290,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             .filter(|(_, initial_config)| initial_config.ensemble == ensemble);
         let Some((_, initial_config)) = agreed else {
             return Err(precondition(
-                "ensemble creation was interrupted and this disk has no server list: restart with an empty directory",
+                "ensemble creation was interrupted and this disk has no server list: move the files of zkd aside, and start again",
             ));
         };
         self.initialize(ensemble, me, initial_config.voters).await

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{join, join_all};
 use openraft::AsyncRuntime;
 use zke_net::causes::chain;
 use zke_tree::EnsembleId;
@@ -12,10 +13,11 @@ use crate::handle::restoration::{OldSessions, Restoration};
 use crate::handle::status::Role;
 use crate::handle::{MemberHandle, Parts};
 use crate::link::serving::Serving;
-use crate::membership::founding::{Answer, Decision, FoundingRequest, InitialServer};
+use crate::membership::founding::{Answer, Decision, FoundingRequest, InitialServer, Occupant};
 use crate::membership::swap::standing::{Phase, Standing};
-use crate::membership::swap::{Swap, SwapError, way_back, way_in};
+use crate::membership::swap::{SWAP_LOG, Swap, SwapError, way_back, way_in};
 use crate::transport::peer::Transport as _;
+use crate::types::PeerNode;
 
 /// The pause between two questions while the servers take their steps. Clients wait meanwhile.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
@@ -25,6 +27,8 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const LASTING_MS: u64 = 1_000;
 /// Time limit for one attempt to catch up before an export.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(3);
+/// The time between two checks of the fence. ZooKeeper needs about as long to start and to find its leader.
+const FENCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state of a hand-back on all servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +61,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             let own = (core.member.name(), swap.standing());
             let why = match way_in::next(listed, own, &answers, core.options.is_in_chart) {
                 way_in::Step::Advance(next) => {
-                    self.advance(swap, next).await?;
+                    self.take_step(swap, move |swap| swap.advance(next)).await?;
                     continue;
                 }
                 way_in::Step::Import { epoch_above } => {
@@ -75,14 +79,15 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             if std::mem::replace(&mut *swap.problem.lock(), why.clone()) != why {
                 untold_since_ms = Some(now_ms);
             } else if untold_since_ms.take_if(|since_ms| now_ms >= *since_ms + LASTING_MS).is_some() {
-                tracing::warn!(reason = why, "waiting to become a member");
+                tracing::warn!(target: SWAP_LOG, reason = why, "waiting to become a member");
             }
             R::sleep(if untold_since_ms.is_some() { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
         }
         swap.problem.lock().take();
         // This disk has created an empty ensemble.
         if swap.is_undecided() {
-            self.advance(swap, Standing::joined(swap.standing().files.position)).await?;
+            self.take_step(swap, |swap| swap.advance(Standing::joined(swap.standing().files.position)))
+                .await?;
         }
         Ok(())
     }
@@ -95,7 +100,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         epoch_above: u64,
     ) -> Result<(), AdminError> {
         let state = swap.tree.lock().take().ok_or(SwapError::Withdrawn)?;
-        tracing::info!(%ensemble, zxid = %state.last_zxid(), nodes = state.node_count(), "importing the newest copy");
+        tracing::info!(target: SWAP_LOG, %ensemble, zxid = %state.last_zxid(), nodes = state.node_count(), "importing the newest copy");
         let own = listed.iter().find(|server| server.node.name == self.parts.core.member.name());
         let address = own.map(|own| own.node.address.clone()).unwrap_or_default();
         let asked = Restoration { ensemble, address, epoch_above, sessions: OldSessions::Keep };
@@ -113,15 +118,6 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         for (address, socket) in reported.filter(|(address, _)| is_silent(address)) {
             self.parts.addresses.learn(address, *socket);
         }
-    }
-
-    async fn advance(&self, swap: &Arc<Swap>, next: Standing) -> Result<(), AdminError> {
-        let was_unfenced = swap.standing().phase == Phase::Unfenced;
-        self.take_step(swap, move |swap| swap.advance(next)).await?;
-        if was_unfenced {
-            tracing::info!("added the fence: ZooKeeper starts on this volume only after a hand-back");
-        }
-        Ok(())
     }
 
     /// Runs a short step on a thread that may wait for the disk. It is completed also if the caller stops waiting.
@@ -143,19 +139,30 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.promises.worker.run(job).await.map_err(failed)?
     }
 
-    /// Asks all servers about a hand-back, and changes nothing. Fails if it has not begun, and would not succeed.
-    pub async fn check_hand_back(&self, listed: &[InitialServer]) -> Result<HandBack, AdminError> {
+    /// Asks all servers about a hand-back, and does not begin one. Fails if it has not begun, and would not succeed.
+    /// `occupant` finds what runs in the place of a server that has not answered.
+    pub async fn check_hand_back<F: Future<Output = Option<Occupant>>>(
+        &self,
+        listed: &[InitialServer],
+        occupant: impl Fn(PeerNode) -> F,
+    ) -> Result<HandBack, AdminError> {
         let (servers, ensemble) = (self.all_servers(listed), self.parts.core.member.identity().ensemble);
         let answers = self.ask_all(&servers, &FoundingRequest::HandBack).await?;
         if answers.iter().flatten().filter_map(Answer::standing).any(|it| it.phase.is_handing_back()) {
-            let obstacle = way_back::obstacle(&servers, ensemble, &answers, Phase::HandedBack);
+            let mut searches = Vec::new();
+            for (server, _) in servers.iter().zip(&answers).filter(|(_, answer)| answer.is_err()) {
+                let (node, found) = (server.node.clone(), occupant(server.node.clone()));
+                searches.push(async move { (found.await == Some(Occupant::ZooKeeper)).then_some(node) });
+            }
+            let in_zookeeper = Vec::from_iter(join_all(searches).await.into_iter().flatten());
+            let obstacle = way_back::obstacle(&servers, ensemble, &answers, &in_zookeeper, Phase::HandedBack);
             return Ok(obstacle.map_or(HandBack::Done, HandBack::Waiting));
         }
         let obstacle = match self.serving().get() {
             Serving::No(reason) => {
                 Some(self.swap().and_then(|swap| swap.problem()).unwrap_or(reason.to_string()))
             }
-            Serving::Yes => way_back::obstacle(&servers, ensemble, &answers, Phase::Joined),
+            Serving::Yes => way_back::obstacle(&servers, ensemble, &answers, &[], Phase::Joined),
         };
         obstacle.map_or(Ok(HandBack::Possible), |why| Err(AdminError::Refused(why)))
     }
@@ -166,9 +173,36 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.take_step(swap, Swap::stop).await
     }
 
-    /// Takes this member's steps of a hand-back, for as long as it is polled. Returns at once without the setting.
-    pub async fn run_hand_back(&self, listed: &[InitialServer]) {
-        let Some(swap) = self.swap() else { return };
+    /// Keeps the fence in place, and takes this member's steps of a hand-back, for as long as it is polled. Returns at
+    /// once without the setting.
+    pub async fn run_swap(&self, listed: &[InitialServer]) {
+        if let Some(swap) = self.swap() {
+            join(self.check_fence(swap), self.run_hand_back(swap, listed)).await;
+        }
+    }
+
+    async fn check_fence(&self, swap: &Arc<Swap>) {
+        let mut told = None;
+        loop {
+            let owned = swap.clone();
+            let checked = self.parts.promises.worker.run(move || owned.check()).await;
+            let error = checked.map_err(SwapError::from).flatten().err().map(|error| chain(&error));
+            match &error {
+                _ if error == told => {}
+                Some(error) if swap.is_overtaken() => {
+                    tracing::error!(target: SWAP_LOG, error, "this server continues, but will not start again");
+                }
+                Some(error) => tracing::warn!(target: SWAP_LOG, error, "cannot check the files of ZooKeeper"),
+                None => {
+                    tracing::info!(target: SWAP_LOG, "the files of ZooKeeper are fenced, and have no newer writes")
+                }
+            }
+            told = error;
+            R::sleep(FENCE_INTERVAL).await;
+        }
+    }
+
+    async fn run_hand_back(&self, swap: &Arc<Swap>, listed: &[InitialServer]) {
         loop {
             if !swap.standing().phase.is_handing_back() {
                 swap.woken.notified().await;
@@ -178,7 +212,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 Err(error) => {
                     let error = chain(&error);
                     if swap.problem.lock().replace(error.clone()).as_ref() != Some(&error) {
-                        tracing::warn!(error, "cannot hand the data back yet");
+                        tracing::warn!(target: SWAP_LOG, error, "cannot hand the data back yet");
                     }
                     R::sleep(IDLE_INTERVAL).await;
                 }
@@ -200,11 +234,11 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let (own, owned) = (swap.standing(), swap.clone());
         match way_back::next(own, core.member.identity().ensemble, &answers) {
             way_back::Step::Stop => self.begin_hand_back().await?,
-            way_back::Step::Stage => return self.stage(owned).await,
+            way_back::Step::Stage => return self.stage(owned, way_back::id_offset(&answers)).await,
             way_back::Step::Install => {
                 drop(archives.run(archives.turn()?, move |_| Ok(owned.install()?)).await?);
                 swap.problem.lock().take();
-                tracing::warn!(zxid = %own.export, "handed the data back: ZooKeeper can start on this volume");
+                tracing::warn!(target: SWAP_LOG, zxid = %own.export, "handed the data back: ZooKeeper can start on this volume");
             }
             way_back::Step::BeginAgain => {
                 self.take_step(swap, Swap::begin_again).await?;
@@ -218,12 +252,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     }
 
     /// Writes the export, if the log has ended the service. No later write is acknowledged, and no session expires.
-    async fn stage(&self, swap: Arc<Swap>) -> Result<Duration, AdminError> {
+    async fn stage(&self, swap: Arc<Swap>, id_offset: Option<u64>) -> Result<Duration, AdminError> {
         let Parts { core, archives, .. } = &*self.parts;
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("export-while-serving") {
             let replica = core.replica.clone();
-            self.take_step(&swap, move |swap| swap.stage(&replica.state().read())).await?;
+            self.take_step(&swap, move |swap| swap.stage(&replica.state().read(), id_offset)).await?;
             return Ok(IDLE_INTERVAL);
         }
         let caught_up = async {
@@ -237,7 +271,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             if replica.is_loading() || state.serving() {
                 return Ok(BUSY_INTERVAL);
             }
-            Ok(swap.stage(&state).map(|()| Duration::ZERO)?)
+            Ok(swap.stage(&state, id_offset).map(|()| Duration::ZERO)?)
         };
         Ok(archives.run(archives.turn()?, stage).await?.0)
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
+use zke_net::causes::chain;
 use zke_storage::{Disk, Identity, StorageError, founding as file};
 use zke_tree::{EnsembleId, MemberId};
 use zke_wire::Role;
@@ -120,7 +121,7 @@ impl Promises {
 
     async fn about<R: AsyncRuntime>(
         &self,
-        swap: &Swap,
+        swap: &Arc<Swap>,
         core: &Core<R>,
         question: &FoundingRequest,
     ) -> SwapAnswer {
@@ -128,8 +129,11 @@ impl Promises {
         let obstacle = match (question, standing.phase) {
             (FoundingRequest::HandBack, Phase::Joined) => {
                 swap.woken.notify_one();
-                let (size, files) = (core.replica.summary().size(), swap.files.clone());
-                let check = move || files.expect_room(size.snapshot_bytes, size.memory_bytes);
+                let (size, swap) = (core.replica.summary().size(), swap.clone());
+                let check = move || {
+                    swap.check().map_err(|error| io::Error::other(chain(&error)))?;
+                    swap.files.expect_room(size.snapshot_bytes, size.memory_bytes)
+                };
                 match core.member.takes_part() {
                     true => self.worker.run(check).await.flatten().err().map(|it| it.to_string()),
                     false => Some("this server does not follow the leader: read its log".to_owned()),
@@ -138,7 +142,12 @@ impl Promises {
             (FoundingRequest::HandBack, _) => swap.problem(),
             _ => None,
         };
-        SwapAnswer { standing, obstacle: obstacle.unwrap_or_default(), sockets: Vec::new() }
+        let files = swap.files.clone();
+        let id_offset = match question {
+            FoundingRequest::HandBack => self.worker.run(move || files.id_offset()).await.ok().flatten(),
+            _ => None,
+        };
+        SwapAnswer { standing, obstacle: obstacle.unwrap_or_default(), sockets: Vec::new(), id_offset }
     }
 }
 

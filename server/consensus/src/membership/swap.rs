@@ -1,12 +1,17 @@
 //! Replaces Apache ZooKeeper on its own volumes, and hands the data back: `zke.replaceZooKeeper`.
 //!
-//! This module owns the order of the durable steps on one volume. `way_in` and `way_back` decide when each is taken.
+//! This module owns the order of the durable steps on one volume. `verdict` judges its files, and `way_in` and `way_back`
+//! decide when each step is taken.
 //!
 //! - A disk joins an ensemble only after its fence is durable, and only if that ensemble has the writes of its files.
 //! - Fenced files can begin an ensemble only while the record beside them says that they have never joined one.
 //! - A fence is removed only after the member has recorded that it never serves again, and its export is in place.
+//! - Until then, a missing fence is put back, after any newer write of ZooKeeper is recorded: see `watch`.
 
+mod notes;
 pub(crate) mod standing;
+pub mod verdict;
+pub(crate) mod watch;
 pub(crate) mod way_back;
 pub(crate) mod way_in;
 
@@ -17,17 +22,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use zke_net::causes::chain;
-use zke_storage::{Disk, Identity, SnapshotStore, StorageError, founding as file};
+use zke_storage::{Disk, Identity, SnapshotStore, StorageError};
 use zke_tree::{EPOCH_MARGIN, State};
 use zke_wire::Zxid;
 
-use self::standing::{Condition, Examined, OldPosition, Phase, Standing};
+use self::notes::{load, save};
+use self::standing::{Condition, Doubt, Examined, OldPosition, Phase, Standing};
+use self::watch::{LastWrite, Watch};
 use crate::admin_error::AdminError;
+
+/// The target of the log lines about a swap. They are written at every log level, because they decide whether a rollback
+/// is safe.
+pub const SWAP_LOG: &str = "swap";
+/// The way to swap again. A remaining fence would mark the files as outdated.
+const KEEP_ZOOKEEPER: &str = "To continue with the files of ZooKeeper, which gives up every write that zkd has acknowledged, \
+                              stop all servers, move the files of zkd and the fence version-2/log.7fffffffffffffff aside on \
+                              each, and start them with zke.replaceZooKeeper=true";
 
 /// The directories of ZooKeeper on this server. Each change is durable when it returns, and can be repeated.
 pub trait OldFiles: Send + Sync + 'static {
-    /// The end of the log. `None` if there is neither a log nor a snapshot.
+    /// The end of the log, or without a log that of the snapshot. `None` if there is neither.
     fn position(&self) -> io::Result<Option<OldPosition>>;
+
+    /// The newest write that can be read, also in damaged files. `None` without files. Cheap while they do not change.
+    fn last_write(&self) -> io::Result<Option<LastWrite>>;
+
+    /// The number that must be added to this server's id to get that of ZooKeeper. `None` if this volume does not show it.
+    fn id_offset(&self) -> Option<u64>;
 
     /// Whether the time of the last write is after the last start of zkd. It counts only if positions cannot be compared.
     fn changed_since_last_start(&self) -> bool;
@@ -41,7 +62,8 @@ pub trait OldFiles: Send + Sync + 'static {
     fn expect_room(&self, snapshot_bytes: u64, memory_bytes: u64) -> io::Result<()>;
 
     /// Writes an export that ends with `zxid`, under a name that ZooKeeper ignores. It replaces an earlier one.
-    fn stage(&self, state: &State, zxid: Zxid) -> io::Result<()>;
+    /// With an `id_offset`, the export lists the servers, and the volume gets its `myid`.
+    fn stage(&self, state: &State, zxid: Zxid, id_offset: Option<u64>) -> io::Result<()>;
 
     /// Sets the old files aside, and puts the staged export in their place. The fence stays.
     fn install(&self, zxid: Zxid) -> io::Result<()>;
@@ -59,9 +81,9 @@ pub enum SwapError {
     #[error(transparent)]
     Files(#[from] io::Error),
     #[error(
-        "the files of ZooKeeper have writes that the data of zkd lacks, for example because ZooKeeper has run after an \
-         import. To continue with ZooKeeper's data, move the files of zkd away on all servers, and set \
-         zke.replaceZooKeeper=true. To continue with the data of zkd, move version-2 away: see docs/reference/swap.md"
+        "the files of ZooKeeper have writes that the data of zkd lacks, because ZooKeeper has run after the swap or the \
+         import. Stop ZooKeeper everywhere, and choose one side. To continue with the data of zkd, which gives up these \
+         writes, move version-2 aside, in dataDir and in dataLogDir. {KEEP_ZOOKEEPER}. See docs/reference/swap.md"
     )]
     Overtaken,
     #[error(
@@ -73,7 +95,7 @@ pub enum SwapError {
     StillRunning,
     #[error(
         "the files of ZooKeeper were intact when they were fenced, but cannot be used now. Correct that; or, if a \
-         majority of the servers has intact files, give this one an empty volume"
+         majority of the servers has intact files, move version-2 aside on this one, in dataDir and in dataLogDir"
     )]
     Withdrawn,
 }
@@ -92,8 +114,8 @@ pub struct Swap {
     /// What the other servers are told. It changes only after the step is durable.
     standing: Mutex<Standing>,
     keep: Persist,
-    /// Held during [`Swap::stop`], the only step that has several callers.
-    stopping: Mutex<()>,
+    /// Held during each step, so that a check of the fence never runs in the middle of one.
+    turn: Mutex<()>,
     has_offered_files: AtomicBool,
     /// The tree of the examined files, until the newest copy is chosen.
     pub(crate) tree: Mutex<Option<State>>,
@@ -112,18 +134,19 @@ impl Swap {
             save(disk, &standing)?;
         }
         match standing.phase {
+            _ if standing.watch.is_overtaken => return Err(SwapError::Overtaken),
             Phase::Unfenced if standing.has_returned() && has_ensemble(disk)? => {
                 Identity::begin_renewal(disk)?
             }
-            Phase::Unfenced | Phase::HandedBack => {}
-            Phase::Fenced | Phase::Joined | Phase::Stopped | Phase::Staged => fence(&*files)?,
+            phase if phase.needs_fence() => fence(&*files)?,
+            _ => {}
         }
         let disk = disk.clone();
         Ok(Swap {
             files,
             standing: Mutex::new(standing),
             keep: Box::new(move |standing| save(&disk, standing)),
-            stopping: Mutex::default(),
+            turn: Mutex::default(),
             has_offered_files: AtomicBool::new(false),
             tree: Mutex::default(),
             problem: Mutex::default(),
@@ -138,7 +161,7 @@ impl Swap {
                 return Err(SwapError::NeedsSetting);
             }
             Some(stored) if stored.phase == Phase::Joined => {
-                !files.is_fenced().unwrap_or_default() && is_ahead(files, &stored)
+                watch::next(files, &stored).unwrap_or(stored.watch).is_overtaken
             }
             Some(_) if !has_ensemble(disk)? && !matches!(files.position(), Ok(None)) => {
                 return Err(SwapError::NeedsSetting);
@@ -158,8 +181,17 @@ impl Swap {
         self.standing().phase < Phase::Joined
     }
 
-    pub fn has_intact_files(&self) -> bool {
-        self.standing().files.condition == Condition::Intact
+    /// Whether these files are no reason to expect that the swap fails.
+    pub fn is_prepared(&self) -> bool {
+        let Examined { condition, doubt, has_weights, .. } = self.standing().files;
+        condition == Condition::Intact
+            || doubt == Some(Doubt::Unused)
+            || doubt == Some(Doubt::ShortLog) && !has_weights
+    }
+
+    /// Whether ZooKeeper has written after the fence was added. The next start then fails with [`SwapError::Overtaken`].
+    pub fn is_overtaken(&self) -> bool {
+        self.standing().watch.is_overtaken
     }
 
     /// Whether this process has [offered](Self::offer) files of ZooKeeper, and not an empty volume.
@@ -186,7 +218,8 @@ impl Swap {
         } else if told.condition == Condition::Intact && (tree.is_none() || files.position != told.position) {
             return Err(SwapError::Withdrawn);
         }
-        self.has_offered_files.store(files.condition != Condition::Missing, Ordering::Relaxed);
+        let has_files = files.condition != Condition::Missing || files.doubt.is_some();
+        self.has_offered_files.store(has_files, Ordering::Relaxed);
         *self.tree.lock() = tree;
         Ok(())
     }
@@ -202,15 +235,26 @@ impl Swap {
 
     /// Records `next`, and adds the fence if there is none.
     pub(crate) fn advance(&self, next: Standing) -> Result<(), SwapError> {
-        let Standing { phase, files, .. } = self.standing();
+        let _turn = self.turn.lock();
+        self.record(next)
+    }
+
+    /// Like [`advance`](Self::advance), for a caller that has the turn.
+    fn record(&self, next: Standing) -> Result<(), SwapError> {
+        let Standing { phase, files, mut watch, .. } = self.standing();
         let is_first = phase == Phase::Unfenced;
-        if is_first && files.condition == Condition::Intact && self.files.position()? != Some(files.position)
-        {
-            return Err(SwapError::StillRunning);
+        if is_first {
+            // The mark is read first, so that it has no write that the comparison misses.
+            watch = Watch { mark: Some(self.files.last_write()?.unwrap_or_default()), is_overtaken: false };
+            if files.condition == Condition::Intact && self.files.position()? != Some(files.position) {
+                return Err(SwapError::StillRunning);
+            }
         }
+        let next = Standing { watch, ..next };
         (self.keep)(&next)?;
         if is_first {
             fence(&*self.files)?;
+            tracing::info!(target: SWAP_LOG, "added the fence: ZooKeeper starts on this volume only after a hand-back");
         }
         *self.standing.lock() = next;
         if next.phase >= Phase::Joined {
@@ -220,25 +264,55 @@ impl Swap {
         Ok(())
     }
 
+    /// Records whether ZooKeeper has written, and then puts a missing fence back. Fails if it has, or if that is unknown.
+    pub(crate) fn check(&self) -> Result<(), SwapError> {
+        let _turn = self.turn.lock();
+        let standing = self.standing();
+        if !standing.phase.needs_fence() {
+            return Ok(());
+        }
+        let found = watch::next(&*self.files, &standing);
+        if let Ok(watch) = found
+            && watch != standing.watch
+        {
+            (self.keep)(&Standing { watch, ..standing })?;
+            self.standing.lock().watch = watch;
+        }
+        if !self.files.is_fenced()? {
+            fence(&*self.files)?;
+            tracing::warn!(
+                target: SWAP_LOG,
+                "the fence was missing, and has been put back: stop any job that deletes the files log.* of ZooKeeper"
+            );
+        }
+        if found?.is_overtaken { Err(SwapError::Overtaken) } else { Ok(()) }
+    }
+
     /// Records that a hand-back has begun. Changes nothing in any phase but [`Phase::Joined`].
     pub(crate) fn stop(&self) -> Result<(), SwapError> {
-        let _turn = self.stopping.lock();
+        let _turn = self.turn.lock();
         let standing = self.standing();
         if standing.phase != Phase::Joined {
             return Ok(());
         }
-        self.advance(Standing { phase: Phase::Stopped, ..standing })
+        self.record(Standing { phase: Phase::Stopped, ..standing })?;
+        tracing::info!(target: SWAP_LOG, "a hand-back has begun: this server no longer serves clients");
+        Ok(())
     }
 
-    pub(crate) fn stage(&self, state: &State) -> Result<(), SwapError> {
+    pub(crate) fn stage(&self, state: &State, id_offset: Option<u64>) -> Result<(), SwapError> {
+        self.check()?;
         // ZooKeeper notifies a client only of changes after the last zxid that it has seen, and the export ends sessions.
         let export = Zxid(state.last_zxid().0 + 1);
-        self.files.stage(state, export)?;
-        self.advance(Standing { phase: Phase::Staged, export, ..self.standing() })
+        self.files.stage(state, export, id_offset)?;
+        self.advance(Standing { phase: Phase::Staged, export, ..self.standing() })?;
+        tracing::info!(target: SWAP_LOG, zxid = %export, "wrote the export");
+        Ok(())
     }
 
     pub(crate) fn install(&self) -> Result<(), SwapError> {
-        let next = Standing { phase: Phase::HandedBack, ..self.standing() };
+        let _turn = self.turn.lock();
+        let next = Standing { phase: Phase::HandedBack, watch: Watch::default(), ..self.standing() };
         self.files.install(next.export)?;
         (self.keep)(&next)?;
         self.files.remove_fence()?;
@@ -269,18 +343,22 @@ fn resume(disk: &impl Disk, files: &dyn OldFiles, stored: Standing) -> Result<St
         Phase::Unfenced if is_fenced => {
             let condition =
                 if matches!(files.position(), Ok(None)) { Condition::Missing } else { Condition::Damaged };
-            Standing {
-                phase: Phase::Joined,
-                files: Examined { condition, ..Examined::default() },
-                export: Zxid(0),
-            }
+            let files = Examined { condition, ..Examined::default() };
+            Standing { phase: Phase::Joined, files, ..Standing::default() }
         }
         Phase::Unfenced if has_data && !stored.has_returned() => unrecorded(disk, files)?,
-        Phase::Fenced if has_data => Standing::joined(stored.files.position),
+        Phase::Fenced if has_data => {
+            Standing { watch: stored.watch, ..Standing::joined(stored.files.position) }
+        }
         Phase::Unfenced | Phase::Fenced if !is_fenced => return Ok(Standing::returned(stored.export)),
         _ => stored,
     };
-    if !is_fenced && is_ahead(files, &next) { Err(SwapError::Overtaken) } else { Ok(next) }
+    // Unreadable files do not keep a member from its own data. Its first check reports them.
+    match watch::next(files, &next).unwrap_or(next.watch) {
+        // Without a mark, the record does not say more than the files.
+        Watch { mark: None, is_overtaken: true } => Err(SwapError::Overtaken),
+        watch => Ok(Standing { watch, ..next }),
+    }
 }
 
 /// Returns the standing of a member whose origin has no record, such as an import by version 0.4.0.
@@ -294,13 +372,6 @@ fn unrecorded(disk: &impl Disk, files: &dyn OldFiles) -> Result<Standing, SwapEr
     Ok(Standing::joined(position))
 }
 
-fn is_ahead(files: &dyn OldFiles, joined: &Standing) -> bool {
-    match files.position() {
-        Ok(position) => position.is_some_and(|position| position.is_after(joined.files.position)),
-        Err(_) => files.changed_since_last_start(),
-    }
-}
-
 fn fence(files: &dyn OldFiles) -> io::Result<()> {
     #[cfg(feature = "fault")]
     if zke_tree::fault::is_on("no-fence") {
@@ -311,13 +382,4 @@ fn fence(files: &dyn OldFiles) -> io::Result<()> {
 
 fn has_ensemble(disk: &impl Disk) -> Result<bool, StorageError> {
     Ok(Identity::load(disk)?.is_some_and(|identity| identity.ensemble.is_some()))
-}
-
-fn load(disk: &impl Disk) -> Result<Option<Standing>, SwapError> {
-    let decode = |content: Vec<u8>| Standing::decode(content.into()).map_err(io::Error::other);
-    Ok(file::SWAP.load(disk)?.map(decode).transpose()?)
-}
-
-fn save(disk: &impl Disk, standing: &Standing) -> Result<(), StorageError> {
-    file::SWAP.save(disk, &standing.encode())
 }

@@ -9,6 +9,7 @@ use zke_consensus::HandBack;
 use super::Front;
 use crate::daemon::Daemon;
 use crate::existing_data::export::{Losses, ended_sessions};
+use crate::existing_data::neighbours::Neighbours;
 use crate::membership::Membership;
 
 /// The versions with which `cargo xtask migration --from VERSION` has passed.
@@ -23,7 +24,9 @@ pub(super) async fn answer(front: &Front, begins: bool) -> Result<HandBackRespon
 async fn ask(daemon: Arc<Daemon>, begins: bool) -> Result<HandBackResponse, Status> {
     let (member, listed) = (&daemon.clients.member, Membership::of(&daemon.config).listed());
     let refused = |why: String| Status::failed_precondition(format!("nothing was changed: {why}"));
-    match member.check_hand_back(&listed).await.map_err(|error| refused(error.to_string()))? {
+    let neighbours = Neighbours::of(&daemon.config);
+    let checked = member.check_hand_back(&listed, |node| neighbours.occupant(node)).await;
+    match checked.map_err(|error| refused(error.to_string()))? {
         HandBack::Possible => {}
         HandBack::Waiting(message) => {
             return Ok(HandBackResponse { message, has_begun: true, is_done: false });

@@ -36,7 +36,7 @@ pub(super) async fn may_continue(member: &MemberHandle, own: &Server, listed: &[
         // The later pods find each other through the first one, so it waits for DNS while ZooKeeper serves.
         let can_be_found =
             found.contains(&Found::WaitingZkd) || own.peer.host.is_loopback() || begun.elapsed() >= DNS_CACHE;
-        if is_safe(&found, swap.has_intact_files() && can_be_found) {
+        if is_safe(&found, swap.is_prepared() && can_be_found) {
             return true;
         }
         sleep(CHECK_INTERVAL).await;

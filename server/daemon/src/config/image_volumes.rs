@@ -47,9 +47,9 @@ fn is_mounted(folder: &Path) -> bool {
 /// A blank identity counts, because its server may have made promises to the others, or have added its fence.
 pub(super) fn is_in_use(folder: &Path) -> bool {
     match folder.read_dir() {
-        Ok(files) => files
-            .flatten()
-            .any(|file| !matches!(file.file_name().to_str(), Some("lost+found" | "lock" | "swap"))),
+        Ok(files) => files.flatten().any(|file| {
+            !matches!(file.file_name().to_str(), Some("lost+found" | "lock" | "swap" | "swap-notes"))
+        }),
         Err(_) => folder.exists(),
     }
 }
@@ -73,6 +73,7 @@ mod tests {
         let volume = tempfile::tempdir().unwrap();
         let disk = zke_storage::RealDisk::open(volume.path()).unwrap();
         zke_storage::founding::SWAP.save(&disk, b"any").unwrap();
+        zke_storage::founding::SWAP_NOTES.save(&disk, b"any").unwrap();
         assert!(!is_in_use(volume.path()));
         zke_storage::Identity::load_or_create(&disk, || 7).unwrap();
         assert!(is_in_use(volume.path()));

@@ -3,20 +3,81 @@
 //! Bitnami's chart, the operator and the chart without the operator give their claims the same names. Each keeps its
 //! data in another place on the volume.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 
-use super::old_data::{self, IDENTITY, OldData};
+use super::old_data::{self, FOLDER, IDENTITY, OldData};
+use crate::config::Config;
 
 /// The folder on the volume in which a server of the chart has its data. The operator uses the root.
 const CHART_FOLDER: &str = "zkd";
 /// The `dataDir` of Bitnami's chart on the volume.
 const BITNAMI_FOLDER: &str = "data";
+/// Maximum number of folders that are read on one volume, the highest first. A shared volume can have millions.
+const SEARCHED_MAX: usize = 10_000;
 
 /// Returns where the volume of a server of the chart can have the `dataDir` of ZooKeeper, the usual place first.
 pub(super) fn zookeeper_dirs(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
     data_dir.parent().into_iter().flat_map(|volume| [volume.join(BITNAMI_FOLDER), volume.to_owned()])
+}
+
+/// Returns the volumes of a server of the chart. In a pod, they include those that the user has added.
+pub(super) fn mounted(config: &Config) -> Vec<PathBuf> {
+    let own = [&config.data_dir, &config.log_dir].map(|dir| dir.parent().map(Path::to_owned));
+    let mut volumes = Vec::from_iter(own.into_iter().flatten());
+    #[cfg(target_os = "linux")]
+    if let Ok(mounts) = procfs::process::Process::myself().and_then(|process| process.mountinfo())
+        && mounts.iter().any(|mount| volumes.first() == Some(&mount.mount_point))
+    {
+        let is_system = |path: &Path| {
+            path.parent().is_none() || ["/proc", "/sys", "/dev"].iter().any(|it| path.starts_with(it))
+        };
+        volumes.extend(
+            mounts
+                .into_iter()
+                .map(|mount| mount.mount_point)
+                .filter(|path| !is_system(path) && path.is_dir()),
+        );
+    }
+    volumes.sort();
+    volumes.dedup();
+    volumes
+}
+
+/// Returns each directory on a volume that has a folder `version-2`, and an error for each that cannot be read. It follows
+/// no link, and skips `lost+found` and hidden folders, in which some file systems show their snapshots.
+pub(super) fn search(volume: &Path) -> Vec<io::Result<PathBuf>> {
+    let (mut folders, mut found) = (vec![volume.to_owned()], Vec::new());
+    for next in 0..SEARCHED_MAX {
+        let Some(folder) = folders.get(next).cloned() else { break };
+        let entries = match folder.read_dir() {
+            Ok(entries) => entries.flatten(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => {
+                let why = format!(
+                    "cannot look for the data of ZooKeeper in {}: {error}. Give zkd the right to read it",
+                    folder.display()
+                );
+                found.push(Err(io::Error::new(error.kind(), why)));
+                continue;
+            }
+        };
+        for entry in entries {
+            let name = entry.file_name();
+            let is_skipped = name == "lost+found" || name.as_encoded_bytes().starts_with(b".");
+            if name == FOLDER {
+                found.push(Ok(folder.clone()));
+            } else if !is_skipped
+                && folders.len() < SEARCHED_MAX
+                && entry.file_type().is_ok_and(|it| it.is_dir())
+            {
+                folders.push(entry.path());
+            }
+        }
+    }
+    found
 }
 
 /// Checks the volume of a server that the chart runs without the operator.
@@ -29,11 +90,13 @@ pub(crate) fn refuse_in_chart(data_dir: &Path, replaces_zookeeper: bool) -> Resu
             volume.display()
         );
     }
-    for source in zookeeper_dirs(data_dir).filter(|_| !replaces_zookeeper) {
+    // A swap does its own search.
+    for source in if replaces_zookeeper { Vec::new() } else { search(volume) } {
+        let source = source?;
         match old_data::refuse_zookeeper(&source, &source) {
             Err(OldData::Found { file, .. }) => bail!(
                 "{} is data of Apache ZooKeeper. To continue with it, set ensemble.dropIn, which sets \
-                 zke.replaceZooKeeper: see docs/tasks/swap.md. To begin with an empty tree, delete all claims",
+                 zke.replaceZooKeeper: see docs/tasks/swap.md. To begin with an empty tree, use new claims, or rename that folder",
                 file.display()
             ),
             other => other?,
@@ -68,6 +131,8 @@ mod tests {
             (&["lost+found/x"][..], None, None),
             (&[bitnami], Some("ensemble.dropIn"), None),
             (&["version-2/log.1"], Some("zke.replaceZooKeeper"), None),
+            (&["own/store/version-2/log.1"], Some("own/store"), None),
+            (&[".snapshot/daily/version-2/log.1", "data/version-2.old/log.1"], None, None),
             (&[operator], Some("useOperator back to true"), None),
             (&[chart], None, Some("useOperator back to false")),
             (&[bitnami, chart], None, Some("useOperator back to false")),

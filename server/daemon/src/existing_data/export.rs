@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use zke_tree::{CONFIG_PATH, Session, State, StoredNode, is_session_id};
+use zke_tree::{CONFIG_PATH, Owner, Session, State, StoredNode, is_session_id};
 use zke_wire::{SessionId, Zxid};
 use zke_zookeeper_files::{DataTree, Node, Snapshot, Stat, TreeDigest, session_password};
 
@@ -19,6 +19,7 @@ const DATA_BYTES_MAX: usize = 0xf_ffff;
 pub struct Losses {
     sessions: usize,
     ttl_nodes: usize,
+    containers: usize,
     large_nodes: usize,
     largest_bytes: usize,
     counted_out: usize,
@@ -28,7 +29,16 @@ pub struct Losses {
 
 impl fmt::Display for Losses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Losses { sessions, ttl_nodes, large_nodes, largest_bytes, counted_out, k8s_nodes, .. } = *self;
+        let Losses {
+            sessions,
+            ttl_nodes,
+            containers,
+            large_nodes,
+            largest_bytes,
+            counted_out,
+            k8s_nodes,
+            ..
+        } = *self;
         if sessions == 1 {
             writeln!(
                 f,
@@ -46,7 +56,14 @@ impl fmt::Display for Losses {
             writeln!(
                 f,
                 "{ttl_nodes} nodes have a TTL: start ZooKeeper with -Dzookeeper.extendedTypesEnabled=true, or it deletes \
-                 them"
+                 them. ZooKeeper 3.4 always deletes them"
+            )?;
+        }
+        if containers > 0 {
+            writeln!(
+                f,
+                "ZooKeeper 3.4 deletes container nodes with all their children, and the tree has {containers}: use 3.5 or \
+                 later"
             )?;
         }
         if large_nodes > 0 {
@@ -82,6 +99,7 @@ impl Losses {
         let mut has_k8s = BTreeMap::new();
         state.each_stored_node(&mut |stored| {
             let data_bytes = stored.data.map_or(0, <[u8]>::len);
+            losses.containers += usize::from(Owner::from_stored(stored.owner) == Owner::Container);
             losses.large_nodes += usize::from(data_bytes > DATA_BYTES_MAX);
             losses.largest_bytes = losses.largest_bytes.max(data_bytes);
             losses.counted_out += usize::from(i32::try_from(stored.cversion).is_err());
@@ -101,14 +119,15 @@ impl Losses {
     }
 }
 
-/// Converts the state. Sessions that ZooKeeper cannot take over end at `zxid`.
-pub fn snapshot(state: &State, zxid: Zxid) -> Result<Snapshot, String> {
+/// Converts the state. Sessions that ZooKeeper cannot take over end at `zxid`. `servers` is the content of
+/// `/zookeeper/config`, which ZooKeeper's leader keeps.
+pub fn snapshot(state: &State, zxid: Zxid, servers: &str) -> Result<Snapshot, String> {
     let (mut tree, mut outcome) = (DataTree::default(), Ok(()));
     for session in state.sessions().filter(|session| began_in_zookeeper(session)) {
         tree.add_session(session.id.0, session.timeout_ms);
     }
     state.each_stored_node(&mut |stored| {
-        if let Err(what) = tree.add_node(stored.path.to_owned(), into_node(stored)) {
+        if let Err(what) = tree.add_node(stored.path.to_owned(), into_node(stored, servers)) {
             outcome = Err(format!("{:?}: {what}", stored.path));
         }
     });
@@ -136,7 +155,7 @@ fn began_in_zookeeper(session: &Session) -> bool {
     session.password == session_password(session.id.0)
 }
 
-fn into_node(stored: &StoredNode<'_>) -> Node {
+fn into_node(stored: &StoredNode<'_>, servers: &str) -> Node {
     let stat = Stat {
         czxid: stored.czxid.0,
         mzxid: stored.mzxid.0,
@@ -148,8 +167,7 @@ fn into_node(stored: &StoredNode<'_>) -> Node {
         ephemeral_owner: stored.owner,
         pzxid: stored.pzxid.0,
     };
-    // ZooKeeper writes its own servers to this node.
-    let data = if stored.path == CONFIG_PATH { Some(&b""[..]) } else { stored.data };
+    let data = if stored.path == CONFIG_PATH { Some(servers.as_bytes()) } else { stored.data };
     Node { data: data.map(Box::from), acl: Some(Arc::clone(stored.acl)), stat }
 }
 
@@ -161,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_export_reports_the_nodes_whose_acl_names_a_service_account() {
+    fn an_export_reports_the_nodes_that_zookeeper_would_not_keep_as_they_are() {
         let open: Arc<[Acl]> = Arc::from([Acl::open()]);
         let account: Arc<[Acl]> = Arc::from([Acl { perms: perms::ALL, id: Id::new("k8s", "shop:orders") }]);
         let mut builder = StateBuilder::default();
@@ -178,12 +196,13 @@ mod tests {
                 version: 0,
                 cversion: 0,
                 aversion: 0,
-                owner: 0,
+                owner: if path == "/c" { Owner::Container.stored() } else { 0 },
             };
             builder.add_node(&node).unwrap();
         }
         let report = Losses::of(&builder.finish(Zxid(1))).to_string();
-        assert!(report.starts_with("2 nodes") && report.contains("k8s"), "{report:?}");
+        assert!(report.contains("deletes container nodes") && report.contains("has 1:"), "{report:?}");
+        assert!(report.contains("2 nodes have an ACL with the scheme k8s"), "{report:?}");
         assert!(report.contains(ROOT_QUOTA), "{report:?}");
     }
 }

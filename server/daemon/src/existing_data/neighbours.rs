@@ -10,6 +10,7 @@ use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
+use zke_consensus::swap_verdict::RunningZooKeeper;
 use zke_consensus::{Occupant, PeerNode};
 
 use crate::config::{Config, Ensemble, Host, Listen, Role, Server, ServerId};
@@ -29,14 +30,8 @@ const ANSWER_BYTES_MAX: u64 = 256 << 10;
 const GLANCE: Duration = Duration::from_millis(600);
 /// The port for clients with TLS in Bitnami's chart, which does not allow `conf`.
 const CHART_TLS_PORT: u16 = 3181;
-
-/// What the other servers show of a ZooKeeper that still runs there.
-#[derive(Debug, Default)]
-pub(crate) struct RunningZooKeeper {
-    pub serves: bool,
-    pub voters: Option<usize>,
-    pub has_tls: bool,
-}
+/// The number of nodes that `srvr` reports for a new ZooKeeper.
+const OWN_NODES: usize = 5;
 
 /// The servers in this server's file.
 pub(crate) struct Neighbours {
@@ -103,13 +98,15 @@ impl Neighbours {
         let in_chart = async { self.is_in_chart && stays_open(&server.peer.host, CHART_TLS_PORT).await };
         let (figures, settings, in_chart) =
             tokio::join!(self.ask(server, "mntr"), self.ask(server, "conf"), in_chart);
-        let text = [figures, settings].map(Option::unwrap_or_default).join("\n");
+        let text = [figures, settings, Some(mode.clone())].map(Option::unwrap_or_default).join("\n");
         let number = |key| text.lines().find_map(|line| line.strip_prefix(key)?.trim().parse::<usize>().ok());
         let lines = Some(text.matches(":participant").count()).filter(|lines| *lines > 0);
         RunningZooKeeper {
             serves: true,
             voters: lines.or(number("zk_quorum_size")).or(mode.contains("Mode: standalone").then_some(1)),
             has_tls: in_chart || number("secureClientPort=").is_some_and(|port| port > 0),
+            has_weights: lists_weights(&text),
+            has_nodes: number("Node count:").is_some_and(|nodes| nodes > OWN_NODES),
         }
     }
 
@@ -126,6 +123,11 @@ impl Neighbours {
     async fn ask(&self, server: &Server, word: &str) -> Option<String> {
         say(&server.peer.host, server.clients.as_ref().or(self.clients.as_ref())?.port, word).await.ok()
     }
+}
+
+/// Whether ZooKeeper's list of servers, from `conf` or `/zookeeper/config`, has groups or weights.
+pub(super) fn lists_weights(text: &str) -> bool {
+    text.lines().any(|line| line.starts_with("group.") || line.starts_with("weight."))
 }
 
 /// Whether the election port of a server is open. zkd never listens there.

@@ -3,6 +3,7 @@
 mod examination;
 mod files;
 mod place;
+mod reading;
 
 use std::sync::Arc;
 

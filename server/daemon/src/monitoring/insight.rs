@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use zke_admin::insight::{
     Ending, InsightQuery, Peer, Progress, Session, SessionDetails, Sessions, Summary, SwapStage,
 };
-use zke_consensus::{MemberHandle, NotServing, Serving};
+use zke_consensus::{MemberHandle, NotServing, Serving, SwapError};
 use zke_front::clients::Clients;
 use zke_front::endings::Reason;
 use zke_front::session_details;
@@ -103,7 +103,9 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
         _ => daemon.port_problem().or(shortage(true)),
     };
     let problem = daemon.in_chart.as_ref().and_then(|pod| pod.problem(&status)).or(problem);
-    let problem = member.swap().and_then(|swap| swap.problem()).or(problem);
+    let overtaken =
+        member.swap().filter(|swap| swap.is_overtaken()).map(|_| SwapError::Overtaken.to_string());
+    let problem = member.swap().and_then(|swap| swap.problem()).or(problem).or(overtaken);
     let (close_ticket, closed_on_request) = *daemon.insight.closing.lock();
     let listen = daemon.client_address.borrow().clone().or(daemon.config.security.secure_clients.clone());
     // Another program may answer at a port that this process has not opened.

@@ -38,6 +38,10 @@ pub fn text(
     families.own(status, stats);
     families.limits(daemon, status);
     daemon.clients.member.follow().iter().for_each(|follow| families.follow(follow));
+    if let Some(swap) = daemon.clients.member.swap() {
+        let help = "Whether the replaced ZooKeeper has written to its files after the swap";
+        families.gauge("zkd_swap_zookeeper_has_written", help, u8::from(swap.is_overtaken()).into());
+    }
     families.sessions_ended(stats);
     families.refusals(stats);
     families.log_archive(daemon);

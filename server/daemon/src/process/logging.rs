@@ -73,8 +73,10 @@ pub(crate) fn mute_raft() {
 fn filter(directives: Option<&str>) -> EnvFilter {
     let filter = directives.map(EnvFilter::new).or_else(|| EnvFilter::try_from_default_env().ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
-    // An enabled audit log is always written, regardless of the filter.
-    filter.add_directive("audit=info".parse().expect("a directive"))
+    // An enabled audit log and the steps of a swap are always written, regardless of the filter.
+    ["audit", zke_consensus::SWAP_LOG].iter().fold(filter, |filter, target| {
+        filter.add_directive(format!("{target}=info").parse().expect("a directive"))
+    })
 }
 
 fn write_lines() {

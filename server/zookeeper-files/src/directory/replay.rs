@@ -29,8 +29,8 @@ pub struct Restored {
     /// Snapshots that could not be read. If `loss` is `None`, they were not needed.
     pub passed_over: Vec<FileDamage>,
     pub loss: Option<Loss>,
-    /// A log that ends before the snapshot, if `loss` is `None`. Either the server received the snapshot from its
-    /// leader, or a newer log is missing: the files do not show which.
+    /// A log that ends before the snapshot, unless `loss` is more than a wrong digest. Either the server received the
+    /// snapshot from its leader, or a newer log is missing: the files do not show which.
     pub short_log: Option<FileDamage>,
 }
 
@@ -86,7 +86,7 @@ impl Directory {
             let known_zxid = self.known_zxid().max(replay.highest).max(replay.last).max(end);
             Loss { damage, known_zxid, is_only_digest }
         });
-        let short_log = self.short_log(&replay).filter(|_| loss.is_none());
+        let short_log = self.short_log(&replay).filter(|_| is_only_digest);
         let Replay { mut tree, last: zxid, .. } = replay;
         let epoch = self.current_epoch.filter(|_| loss.is_none()).unwrap_or_else(|| epoch_of(zxid));
         tree.close_lists();

@@ -2,19 +2,28 @@
 //!
 //! At any moment, a machine can be rolled back, crash, lose its power at any write, or be cut off. Neither side may serve
 //! without an acknowledged write, and the two never serve together. When the faults end, each step must finish.
+//!
+//! Users also make mistakes: with directories, with jobs that delete files, and with containers that keep running. zkd must
+//! notice each, and its advice must lead to a serving ensemble.
 
+mod advice;
+mod folder;
 mod site;
 mod zookeeper;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use rand::Rng as _;
+use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use zke_consensus::{HandBack, Options};
+use rand::{Rng as _, SeedableRng as _};
+use zke_consensus::{Configured, HandBack, Options};
+use zke_wire::Role;
 
+use self::advice::Keep;
+use self::folder::Folder;
 use self::site::Program::{self, Zkd, ZooKeeper};
-use self::site::Site;
-use self::zookeeper::Folder;
+use self::site::{OldClients, Site};
 use crate::random::{self, Outcome};
 use crate::world::listing;
 
@@ -22,66 +31,154 @@ use crate::world::listing;
 const TICKS_MAX: usize = 800;
 
 pub(super) fn run(seed: u64) -> Outcome {
-    let servers = [1, 3, 3, 3, 3, 5][(seed % 6) as usize];
-    let options = Options { first_start_needs_all: true, ..listing(servers) };
+    let mut random = StdRng::seed_from_u64(!seed);
+    let voters = [1, 3, 3, 3, 3, 5][(seed % 6) as usize];
+    let mut weights = vec![1; voters];
+    if voters > 1 && random.random_bool(0.3) {
+        weights[random.random_range(0..voters)] = voters;
+    }
+    weights.extend(random.random_bool(0.2).then_some(0));
+    let mut options = Options { first_start_needs_all: true, ..listing(weights.len()) };
+    if let Configured::ByClients { first } = &mut options.configured {
+        first[voters..].iter_mut().for_each(|server| server.role = Role::Observer);
+    }
     random::judged(seed, options, move |world| async move {
-        let mut site = Site::new(world, servers);
+        let mut site = Site::new(world, weights);
         site.pass(10).await;
         let early_copy = site.folders[0].lock().clone();
         site.swap_in().await;
-        if servers > 1 && site.random.random_bool(0.3) {
+        if voters > 1 && site.random.random_bool(0.3) {
             site.replace_volume(early_copy).await;
         }
+        if site.random.random_bool(0.3) {
+            site.delete_old_logs().await;
+        }
         site.hand_back().await;
-        site.swap_in().await;
-        site.misuse().await;
+        if site.zookeepers.running.len() == site.folders.len() && site.random.random_bool(0.4) {
+            site.swap_beside_orphans().await;
+        } else {
+            site.swap_in().await;
+            site.misuse().await;
+        }
     })
 }
 
 impl Site {
     async fn swap_in(&mut self) {
-        if self.leader.is_some() && self.folders.len() > 1 && self.random.random_bool(0.3) {
-            let machine = self.random.random_range(self.machines());
-            self.install(machine, Zkd).await;
-            match self.random.random() {
-                true => self.folders[machine].lock().is_damaged = true,
-                false => self.give_volume(machine, Folder::default()),
+        let is_fresh =
+            self.zookeepers.leader.is_some() && self.folders.iter().all(|folder| !folder.lock().is_fenced);
+        let has_spare = self.zookeepers.voters() > 1;
+        match self.random.random_range(0..10) {
+            0..4 if is_fresh && has_spare => self.mislay_folder().await,
+            4 | 5 if is_fresh => {
+                let chance = if self.random.random() { 1.0 } else { 0.5 };
+                for folder in &self.folders {
+                    folder.lock().has_stale_log_dir = self.random.random_bool(chance);
+                }
             }
+            6 if is_fresh => self.folders.iter().for_each(|folder| folder.lock().has_wrong_digest = true),
+            7 if is_fresh && has_spare && !self.zookeepers.has_weights() => {
+                return self.lose_importer().await;
+            }
+            8 if is_fresh && self.zookeepers.running.len() == self.folders.len() => {
+                return self.damage_behind_fence().await;
+            }
+            _ => {}
         }
         for _ in 0..3 {
             self.roll(Zkd).await;
             self.disturb(true).await;
         }
-        self.wait_for_zkd().await;
+        self.finish_swap(Keep::Everything).await;
     }
 
-    /// Gives one member an empty volume, or one from before the swap.
-    async fn replace_volume(&mut self, early_copy: Folder) {
+    /// Gives one machine damaged files, or none. It is often the one that ZooKeeper's quorum depends on most.
+    async fn mislay_folder(&mut self) {
+        let heaviest = self.machines().max_by_key(|machine| self.zookeepers.weights[*machine]);
+        let machine =
+            heaviest.filter(|_| self.random.random()).unwrap_or(self.random.random_range(self.machines()));
+        self.install(machine, Zkd).await;
+        self.mislaid = Some((machine, self.folders[machine].lock().clone()));
+        match self.random.random() {
+            true => self.folders[machine].lock().is_damaged = true,
+            false => self.give_volume(machine, Folder::default()),
+        }
+    }
+
+    /// Takes the disk of the server that has imported, before another one has the data.
+    async fn lose_importer(&mut self) {
+        self.run_zookeeper(1.0);
+        for machine in self.machines() {
+            self.install(machine, Zkd).await;
+        }
+        let members = |site: &Site| {
+            let has_ensemble =
+                |machine: &usize| site.world.member(*machine).status().identity.ensemble.is_some();
+            Vec::from_iter(site.world.running().into_iter().filter(has_ensemble))
+        };
+        let old = members(self);
+        self.wait("a server imports", |site| site.world.running().len() > 1 && members(site) != old).await;
+        let [importer] = members(self)[..] else { return self.finish_swap(Keep::Everything).await };
+        // Its process answers the others, but does not restart to lead them.
+        self.world.sleep(site::TICK * self.random.random_range(0..10)).await;
+        if members(self) != [importer] {
+            return self.finish_swap(Keep::Everything).await;
+        }
+        self.install(importer, Zkd).await;
+        self.give_volume(importer, Folder::default());
+        self.world.note("swap: the importer has lost its disk".to_owned());
+        self.finish_swap(Keep::ZooKeeper).await;
+    }
+
+    /// Damages the files of a server that may already have told the others that they are intact.
+    async fn damage_behind_fence(&mut self) {
+        self.run_zookeeper(1.0);
+        for machine in self.machines() {
+            self.install(machine, Zkd).await;
+        }
+        let machine = self.random.random_range(self.machines());
+        self.wait("a fence is added", |site| site.folders[machine].lock().is_fenced).await;
+        self.install(machine, Zkd).await;
+        self.folders[machine].lock().is_damaged = true;
+        self.finish_swap(Keep::Everything).await;
+    }
+
+    /// Gives one member an empty volume, one from before the swap, or one with a write that the swap has not seen.
+    async fn replace_volume(&mut self, mut folder: Folder) {
         let machine = self.random.random_range(self.machines());
         self.install(machine, Zkd).await;
-        let folder = if self.random.random() { early_copy } else { Folder::default() };
-        let imported = self.folders.iter().filter_map(|folder| folder.lock().intact_position()).max();
-        let is_ahead = folder
-            .intact_position()
-            .zip(imported)
-            .is_some_and(|(own, other)| own > other && own.zxid != other.zxid);
-        self.give_volume(machine, folder);
-        if is_ahead {
-            self.expect_refusal(machine).await;
-            self.install(machine, Zkd).await;
-            self.give_volume(machine, Folder::default());
+        match self.random.random_range(0..3) {
+            0 => self.give_volume(machine, Folder::default()),
+            1 => self.give_volume(machine, folder),
+            _ => {
+                let copies = self.folders.iter().filter_map(|folder| folder.lock().data.clone());
+                let mut newest = copies.max_by_key(|data| data.position).unwrap_or_default();
+                newest.create("/w-unseen".to_owned());
+                folder.receive_log(&newest);
+                self.give_volume(machine, folder);
+                // No file shows whether that write was acknowledged.
+                self.wait("the newer files are refused", |site| {
+                    assert!(
+                        !site.folders[machine].lock().is_fenced,
+                        "MODEL: newer files of ZooKeeper are fenced"
+                    );
+                    site.message(machine).is_some_and(|message| message.contains("may have writes"))
+                })
+                .await;
+            }
         }
-        self.wait_for_zkd().await;
+        self.finish_swap(Keep::Zkd).await;
     }
 
-    /// Checks a machine whose files have a write that the ensemble lacks. No file shows whether it was acknowledged.
-    async fn expect_refusal(&mut self, machine: usize) {
-        self.wait("the newer files are refused", |site| {
-            assert!(!site.folders[machine].lock().is_fenced, "MODEL: newer files of ZooKeeper are fenced");
-            let problem = site.world.process(machine).and_then(|it| it.clients.member.swap()?.problem());
-            problem.is_some_and(|problem| problem.contains("give this server an empty volume"))
-        })
-        .await;
+    /// Runs a job from ZooKeeper's days while zkd serves. It is no reason for an alarm.
+    async fn delete_old_logs(&mut self) {
+        for folder in self.folders.iter().filter(|_| self.random.random_bool(0.7)) {
+            folder.lock().delete_logs();
+        }
+        self.disturb(false).await;
+        self.wait("the fences are back", |site| site.folders.iter().all(|folder| folder.lock().is_fenced))
+            .await;
+        self.finish_swap(Keep::Everything).await;
     }
 
     async fn hand_back(&mut self) {
@@ -121,13 +218,20 @@ impl Site {
             }
             self.disturb(false).await;
             self.expect_silence("before ZooKeeper has run on the export").await;
+            assert!(
+                self.folders.iter().all(|it| !it.lock().is_fenced),
+                "MODEL: a fence is back after the hand-back"
+            );
         }
         self.roll(ZooKeeper).await;
         self.pass(5).await;
-        assert!(rolls_back_early || self.leader.is_some(), "LIVE: ZooKeeper does not serve the export");
+        assert!(
+            rolls_back_early || self.zookeepers.leader.is_some(),
+            "LIVE: ZooKeeper does not serve the export"
+        );
     }
 
-    /// Deletes the files of zkd, or the fences. zkd must then serve neither the old tree nor its own.
+    /// Deletes the files of zkd, or most fences. zkd must then serve neither the old tree nor its own, until a side is chosen.
     async fn misuse(&mut self) {
         for machine in self.machines() {
             self.install(machine, ZooKeeper).await;
@@ -135,13 +239,70 @@ impl Site {
         self.pass(2).await;
         if self.random.random() {
             self.machines().for_each(|machine| self.world.lose_disk(machine));
-        } else {
-            self.acknowledged.lock().clear();
-            self.folders.iter().for_each(|folder| folder.lock().is_fenced = false);
-            self.wait("ZooKeeper acknowledges a write", |site| !site.acknowledged.lock().is_empty()).await;
+            self.roll(Zkd).await;
+            self.expect_silence("an outdated tree").await;
+            return self.finish_swap(Keep::ZooKeeper).await;
         }
+        self.old_clients = OldClients::Compete(BTreeSet::new());
+        let spared = self.random.random_range(self.machines());
+        self.machines().filter(|it| *it != spared).for_each(|it| self.folders[it].lock().is_fenced = false);
+        self.pass(2).await;
+        self.folders[spared].lock().is_fenced &= self.zookeepers.leader.is_some();
+        self.wait_for_competing_write().await;
         self.roll(Zkd).await;
-        self.expect_silence("an outdated tree").await;
+        self.expect_refusals_and_choose().await;
+    }
+
+    /// Starts zkd while ZooKeeper continues in other containers. Its clients write again after the swap.
+    async fn swap_beside_orphans(&mut self) {
+        self.run_zookeeper(1.0);
+        self.leaves_orphans = true;
+        if self.zookeepers.voters() > 1 && self.random.random() {
+            // The files of this server change after it has read them.
+            self.install(0, Zkd).await;
+            self.pass(3).await;
+            self.run_zookeeper(1.0);
+        }
+        self.old_clients = OldClients::Pause;
+        self.finish_swap(Keep::Everything).await;
+        if self.zookeepers.leader.is_none() {
+            return;
+        }
+        self.old_clients = OldClients::Compete(BTreeSet::new());
+        self.wait_for_competing_write().await;
+        let machine = self.overtaken()[0];
+        let alarm =
+            |site: &Site| site.world.process(machine)?.clients.member.swap().map(|swap| swap.is_overtaken());
+        self.wait("a running server notices", |site| alarm(site) != Some(false)).await;
+        if let Some(process) = self.world.process(machine) {
+            let checked = process.clients.member.check_hand_back(&self.listed(), |_| async { None }).await;
+            assert!(checked.is_err(), "MODEL: a hand-back would set the writes of ZooKeeper aside");
+        }
+        self.leaves_orphans = false;
+        for machine in self.machines() {
+            self.install(machine, Zkd).await;
+        }
+        self.expect_refusals_and_choose().await;
+    }
+
+    async fn wait_for_competing_write(&mut self) {
+        self.wait("ZooKeeper acknowledges a write", |site| !site.overtaken().is_empty()).await;
+    }
+
+    /// The machines whose files have a write that ZooKeeper has acknowledged after the swap.
+    fn overtaken(&self) -> Vec<usize> {
+        let OldClients::Compete(acknowledged) = &self.old_clients else { return Vec::new() };
+        let has_one =
+            |folder: &Folder| folder.visible().is_some_and(|data| !data.paths.is_disjoint(acknowledged));
+        self.machines().filter(|machine| has_one(&self.folders[*machine].lock())).collect()
+    }
+
+    async fn expect_refusals_and_choose(&mut self) {
+        self.pass(10).await;
+        let started = self.overtaken().into_iter().find(|machine| self.world.process(*machine).is_some());
+        assert!(started.is_none(), "MODEL: machine {started:?} starts beside newer files of ZooKeeper");
+        let keep = if self.random.random() { Keep::Zkd } else { Keep::ZooKeeper };
+        self.finish_swap(keep).await;
     }
 
     /// Installs a program on the machines that lack it, in any order.
@@ -174,22 +335,12 @@ impl Site {
         }
     }
 
-    async fn wait_for_zkd(&mut self) {
-        self.roll(Zkd).await;
-        self.wait("zkd serves", |site| site.machines().all(|machine| site.world.serves(machine))).await;
-        assert!(
-            self.folders.iter().all(|folder| folder.lock().is_fenced),
-            "MODEL: zkd serves without a fence"
-        );
-        self.pass(10).await;
-    }
-
     async fn wait_for_state(&mut self, machine: usize, wanted: HandBack) {
         let mut found = None;
         for _ in 0..TICKS_MAX {
             self.tick().await;
             let Some(process) = self.world.process(machine) else { continue };
-            match process.clients.member.check_hand_back(&self.listed()).await {
+            match process.clients.member.check_hand_back(&self.listed(), |_| async { None }).await {
                 Ok(state) if state == wanted => return,
                 other => found = Some(other),
             }
@@ -204,11 +355,7 @@ impl Site {
             }
             self.tick().await;
         }
-        let problem = |machine| self.world.member(machine).swap().and_then(|swap| swap.problem());
-        panic!(
-            "LIVE: not in time: {what}: {:?}",
-            Vec::from_iter(self.world.running().into_iter().map(problem))
-        );
+        panic!("LIVE: not in time: {what}: {:?}", Vec::from_iter(self.machines().map(|it| self.message(it))));
     }
 
     async fn expect_silence(&mut self, what: &str) {

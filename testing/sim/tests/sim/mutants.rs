@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 46] = [
+const FINDS: [Find; 49] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -143,6 +143,9 @@ const FINDS: [Find; 46] = [
     find("no-fence", "MODEL", 1).within(Scenario::Swap),
     find("any-copy-chosen", "DUR", 1).within(Scenario::Swap),
     find("export-while-serving", "DUR", 1).within(Scenario::Swap),
+    find("short-log-counted", "DUR", 1).within(Scenario::Swap),
+    find("weights-ignored", "DUR", 1).within(Scenario::Swap),
+    find("fence-trusted", "LIVE", 1).within(Scenario::Swap),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

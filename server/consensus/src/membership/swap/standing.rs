@@ -1,10 +1,14 @@
 //! How far one server has come in a swap. The file `swap` and the answers to other servers have the same encoding.
+//!
+//! Version 0.5.0 refuses additional bytes in both. So the fields that it lacks are [notes](super::notes).
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use zke_wire::Zxid;
 
+use super::notes;
+use super::watch::Watch;
 use crate::types::codec::{Decoded, Decoder, put_blob};
 
 /// The steps of a volume, in their order. The numbers are stored.
@@ -37,8 +41,19 @@ pub struct OldPosition {
 pub enum Condition {
     #[default]
     Missing = 0,
+    /// There are files, but they do not count. Without a [`Doubt`], they cannot be read.
     Damaged = 1,
     Intact = 2,
+}
+
+/// Why readable files do not count as intact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    /// The log ends before the snapshot. Later writes may be in another directory.
+    ShortLog,
+    WrongDigest,
+    /// ZooKeeper has never had a client. The condition is [`Condition::Missing`].
+    Unused,
 }
 
 /// The result of reading the files of ZooKeeper.
@@ -49,6 +64,9 @@ pub struct Examined {
     pub accepted_epoch: u64,
     /// The number of ZooKeeper's voters, or 0 if it is unknown. A snapshot can have an outdated one.
     pub voters: u32,
+    pub doubt: Option<Doubt>,
+    /// Whether ZooKeeper had groups, weights or an oracle, so that a minority could acknowledge a write.
+    pub has_weights: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,6 +76,7 @@ pub(crate) struct Standing {
     pub files: Examined,
     /// The last zxid of this volume's export, or 0. It is kept until the volume joins the next ensemble.
     pub export: Zxid,
+    pub watch: Watch,
 }
 
 /// The part of an answer that only servers with the setting have.
@@ -68,18 +87,28 @@ pub(crate) struct SwapAnswer {
     pub obstacle: String,
     /// Where this server reaches the others, by `host:port`. DNS may still have the addresses of ZooKeeper's pods.
     pub sockets: Vec<(String, SocketAddr)>,
+    /// See [`super::OldFiles::id_offset`]. `None` also if that was not asked.
+    pub id_offset: Option<u64>,
 }
+
+/// The socket of the entry in [`SwapAnswer::sockets`] whose name is the notes. Version 0.5.0 ignores it as an unknown server.
+const NOTES_SOCKET: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 impl Phase {
     pub fn is_handing_back(self) -> bool {
         self >= Phase::Stopped
     }
+
+    pub fn needs_fence(self) -> bool {
+        !matches!(self, Phase::Unfenced | Phase::HandedBack)
+    }
 }
 
 impl OldPosition {
-    /// Whether this log may have writes that `other` lacks. An election alone adds none.
+    /// Whether this log may have writes that `other` lacks. An election alone adds none, although a snapshot can be
+    /// named after the start of its epoch.
     pub(crate) fn is_after(self, other: OldPosition) -> bool {
-        self > other && self.zxid != other.zxid
+        self > other && self.zxid != other.zxid && self.zxid != other.epoch << 32
     }
 }
 
@@ -88,7 +117,7 @@ impl Standing {
         Standing {
             phase: Phase::Joined,
             files: Examined { position, ..Examined::default() },
-            export: Zxid(0),
+            ..Standing::default()
         }
     }
 
@@ -102,14 +131,16 @@ impl Standing {
         self.phase < Phase::Joined && self.export != Zxid(0)
     }
 
-    /// Whether this volume has no files of ZooKeeper, and has never met their data.
+    /// Whether this volume has no data of ZooKeeper, and has never met any.
     pub fn is_untouched(&self) -> bool {
-        self.files == Examined::default() && self.export == Zxid(0) && !self.phase.is_handing_back()
+        let Examined { condition, position, .. } = self.files;
+        (condition, position, self.export) == (Condition::Missing, OldPosition::default(), Zxid(0))
+            && !self.phase.is_handing_back()
     }
 
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
-        let Examined { condition, position, accepted_epoch, voters } = self.files;
+        let Examined { condition, position, accepted_epoch, voters, .. } = self.files;
         out.put_slice(&[self.phase as u8, condition as u8]);
         out.put_i64(position.epoch);
         out.put_i64(position.zxid);
@@ -127,8 +158,9 @@ impl Standing {
             [Condition::Missing, Condition::Damaged, Condition::Intact].get(usize::from(decoder.u8()?));
         let (&phase, &condition) = phase.zip(condition).ok_or_else(|| decoder.wrong())?;
         let position = OldPosition { epoch: decoder.i64()?, zxid: decoder.i64()? };
-        let files = Examined { condition, position, accepted_epoch: decoder.u64()?, voters: decoder.u32()? };
-        let standing = Standing { phase, files, export: Zxid(decoder.i64()?) };
+        let (accepted_epoch, voters) = (decoder.u64()?, decoder.u32()?);
+        let files = Examined { condition, position, accepted_epoch, voters, ..Examined::default() };
+        let standing = Standing { phase, files, export: Zxid(decoder.i64()?), watch: Watch::default() };
         decoder.end()?;
         Ok(standing)
     }
@@ -138,19 +170,22 @@ impl SwapAnswer {
     pub fn put(&self, out: &mut BytesMut) {
         put_blob(out, &self.standing.encode());
         put_blob(out, self.obstacle.as_bytes());
-        out.put_u32(self.sockets.len() as u32);
-        for (address, socket) in &self.sockets {
+        let notes = (notes::write(&self.standing, self.id_offset), NOTES_SOCKET);
+        out.put_u32(self.sockets.len() as u32 + 1);
+        for (address, socket) in self.sockets.iter().chain([&notes]) {
             put_blob(out, address.as_bytes());
             put_blob(out, socket.to_string().as_bytes());
         }
     }
 
     pub fn read(decoder: &mut Decoder) -> Decoded<SwapAnswer> {
-        let (standing, obstacle) = (Standing::decode(decoder.blob()?)?, decoder.string()?);
+        let (mut standing, obstacle) = (Standing::decode(decoder.blob()?)?, decoder.string()?);
         let mut sockets = Vec::new();
         for _ in 0..decoder.count(8)? {
             sockets.push((decoder.string()?, decoder.string()?.parse().map_err(|_| decoder.wrong())?));
         }
-        Ok(SwapAnswer { standing, obstacle, sockets })
+        let notes = sockets.pop_if(|(_, socket)| *socket == NOTES_SOCKET).map(|(notes, _)| notes);
+        let id_offset = notes::read(&notes.unwrap_or_default(), &mut standing);
+        Ok(SwapAnswer { standing, obstacle, sockets, id_offset })
     }
 }

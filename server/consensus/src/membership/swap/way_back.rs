@@ -8,6 +8,7 @@ use zke_tree::EnsembleId;
 
 use super::standing::{Phase, Standing};
 use crate::membership::founding::{Answer, InitialServer};
+use crate::types::PeerNode;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -46,14 +47,30 @@ pub(crate) fn next(own: Standing, ensemble: Option<EnsembleId>, answers: &[Resul
     }
 }
 
+/// Returns the difference between ZooKeeper's ids and those of zkd, if the servers that know it agree.
+pub(crate) fn id_offset(answers: &[Result<Answer, String>]) -> Option<u64> {
+    let mut known = answers.iter().flatten().filter_map(|answer| answer.swap.as_ref()?.id_offset);
+    known.next().filter(|first| known.all(|other| other == *first))
+}
+
 /// Returns why one of the servers has not reached `wanted`, or cannot write its export. Faults come before delays.
+/// `in_zookeeper` are the servers on which ZooKeeper runs.
 pub(crate) fn obstacle(
     servers: &[InitialServer],
     ensemble: Option<EnsembleId>,
     answers: &[Result<Answer, String>],
+    in_zookeeper: &[PeerNode],
     wanted: Phase,
 ) -> Option<String> {
+    // From then on, no server needs the others to finish.
+    let has_one_finished =
+        answers.iter().flatten().filter_map(Answer::standing).any(|it| it.phase == Phase::HandedBack);
     let fault = servers.iter().zip(answers).find_map(|(InitialServer { node, .. }, answer)| match answer {
+        Err(_) if has_one_finished && in_zookeeper.contains(node) => None,
+        Err(error) if has_one_finished => Some(format!(
+            "{node} does not answer ({error}): start zkd on it if it still has the fence \
+             version-2/log.7fffffffffffffff, and otherwise ZooKeeper"
+        )),
         Err(error) => Some(format!("{node} does not answer ({error}): start zkd there")),
         Ok(Answer { swap: None, .. }) => {
             Some(format!("{node} lacks zke.replaceZooKeeper=true: set it there"))
@@ -65,7 +82,15 @@ pub(crate) fn obstacle(
             (!swap.obstacle.is_empty()).then(|| format!("{node}: {}", swap.obstacle))
         }
     });
-    fault.or_else(|| {
+    let unknown_ids = || {
+        (wanted == Phase::Joined && id_offset(answers).is_none()).then(|| {
+            "ZooKeeper's number for each pod is unknown, because the files myid on the volumes are missing or contradict \
+             each other: set zke.minServerId in ensemble.spec.server.extraConfig to the minServerId of ZooKeeper's \
+             chart, which is 1 by default"
+                .to_owned()
+        })
+    };
+    fault.or_else(unknown_ids).or_else(|| {
         let phases = answers.iter().flatten().filter_map(|it| Some((it.standing()?.phase, &it.disk.name)));
         phases.min().filter(|(phase, _)| *phase < wanted).map(|(phase, name)| match phase {
             Phase::Stopped => format!("{name} writes its export"),

@@ -1,35 +1,23 @@
-//! Finds what would make a swap fail, so that the first server stops while ZooKeeper still serves. Changes nothing.
+//! Collects the facts for the [verdict](swap_verdict) on this server's files, and checks the machine. Changes nothing.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use zke_consensus::{
-    Condition, Examined, OldFiles as _, OldPosition, memory_holds, memory_limit_for, volume_bytes_min,
-};
+use anyhow::{Result, anyhow, ensure};
+use zke_consensus::swap_verdict::{self, Settings, Verdict};
+use zke_consensus::{Condition, Examined, SWAP_LOG, memory_holds, memory_limit_for, volume_bytes_min};
 use zke_storage::ReadOnlyDisk;
-use zke_tree::{CONFIG_PATH, State};
+use zke_tree::State;
 use zke_wire::Zxid;
-use zke_zookeeper_files::{DataTree, DirectoryError, Place, Restored};
+use zke_zookeeper_files::Place;
 
 use super::files::{Files, expect_free};
-use super::place::{self, owner_advice};
-use crate::config::Config;
-use crate::existing_data::import;
-use crate::existing_data::neighbours::{Neighbours, RunningZooKeeper};
+use super::{place, reading};
+use crate::config::{Config, Ensemble, Role};
+use crate::existing_data::chart_volume;
+use crate::existing_data::neighbours::Neighbours;
 use crate::files::writable::expect_writable;
 use crate::membership::Membership;
 use crate::process::memory;
-
-/// The content of intact files.
-struct Intact {
-    examined: Examined,
-    state: State,
-    /// Whether the server has taken part in an election. `None` for an export on which it has done nothing.
-    has_voted: Option<bool>,
-    /// The schemes that the ACLs name.
-    schemes: BTreeSet<String>,
-}
 
 /// Checks that this user can write the fence and the files of zkd.
 pub fn expect_permissions(config: &Config) -> Result<()> {
@@ -63,132 +51,42 @@ fn is_open(_place: &Place) -> bool {
 }
 
 /// Reads all files, and asks the other servers about ZooKeeper. `export` is the last zxid of an earlier hand-back.
-///
-/// A server without usable files continues if ZooKeeper serves nobody, because the others may have an intact majority.
 pub(super) async fn examine(
     config: &Config,
     files: &Arc<Files>,
     export: Zxid,
 ) -> Result<(Examined, Option<State>)> {
-    let listed = Membership::of(config).listed().iter().filter(|server| server.votes).count();
+    let volumes = if config.is_in_chart { chart_volume::mounted(config) } else { Vec::new() };
     let owned = Arc::clone(files);
-    let reading = tokio::task::spawn_blocking(move || read(&owned, export));
+    let reading = tokio::task::spawn_blocking(move || reading::read(&owned, &volumes, export));
     let running = Neighbours::of(config).running_zookeeper().await;
-    ensure!(
-        !running.has_tls || config.security.tls.is_some(),
-        "ZooKeeper serves clients with TLS, and zkd would not: set secureClientPort, or tls.client in the chart"
-    );
-    if let Some(voters) = running.voters.filter(|voters| *voters != listed) {
-        bail!("{}", changed_size(voters, listed));
+    let (reading, tree) = reading.await??;
+    let Verdict { examined, message } =
+        swap_verdict::judge(reading, &running, &settings(config)).map_err(|why| anyhow!(why))?;
+    tree.iter().try_for_each(|tree| expect_room(config, tree))?;
+    let (nodes, zxid) = (tree.as_ref().map(State::node_count), tree.as_ref().map(State::last_zxid));
+    let (zxid, directory) = (zxid.map(tracing::field::display), files.place.data_dir.display());
+    match examined.condition {
+        Condition::Damaged => tracing::warn!(target: SWAP_LOG, %directory, "{message}"),
+        _ => tracing::info!(target: SWAP_LOG, nodes, zxid, %directory, "{message}"),
     }
-    match reading.await? {
-        Ok(Some(mut copy)) => {
-            copy.examined.voters = voters(&copy, &running, listed)?;
-            expect_logins(config, &copy.schemes)?;
-            expect_room(config, &copy.state)?;
-            let (nodes, zxid) = (copy.state.node_count(), copy.state.last_zxid());
-            tracing::info!(nodes, %zxid, directory = %files.place.data_dir.display(), "the files of ZooKeeper are intact");
-            Ok((copy.examined, Some(copy.state)))
-        }
-        Ok(None) if running.serves => bail!(
-            "this server has no files of ZooKeeper, which still serves on the others: check dataDir and the volumes, and \
-             keep the number of servers during the swap"
-        ),
-        Ok(None) => Ok((Examined::default(), None)),
-        Err(error) if matches!(error.downcast_ref(), Some(DirectoryError::Io { .. })) => {
-            Err(error.context(owner_advice(&files.place)))
-        }
-        Err(error) if running.serves || listed == 1 => {
-            Err(error.context("its files cannot be imported: roll back, and see docs/reference/swap.md"))
-        }
-        Err(error) => {
-            tracing::warn!("the files of ZooKeeper on this server are not used: {error:#}");
-            let position =
-                files.position().ok().flatten().unwrap_or(OldPosition { epoch: i64::MAX, zxid: i64::MAX });
-            Ok((Examined { condition: Condition::Damaged, position, ..Examined::default() }, None))
-        }
-    }
+    Ok((examined, tree.filter(|_| examined.condition == Condition::Intact)))
 }
 
-fn read(files: &Files, export: Zxid) -> Result<Option<Intact>> {
-    ensure!(
-        !matches!((files.place.has_files(), files.place.has_logs()), (Ok(true), Ok(false))),
-        "there is no transaction log: check dataLogDir. If ZooKeeper is unused, connect a client to it once"
-    );
-    let Some(directory) = files.directory()? else { return Ok(None) };
-    let Restored { tree, zxid, loss, .. } = directory.restore(&mut |_| {})?;
-    if let Some(loss) = loss {
-        bail!("they are damaged: {}", loss.damage);
-    }
-    let examined = Examined {
-        condition: Condition::Intact,
-        position: files.position()?.context("the files were deleted meanwhile")?,
-        accepted_epoch: directory.accepted_epoch().try_into().unwrap_or_default(),
-        voters: stored_voters(&tree),
-    };
-    // Each list is read only once, because many nodes may share a long one.
-    let mut seen = BTreeSet::new();
-    let lists = tree
-        .nodes()
-        .filter_map(|(_, node)| node.acl.as_deref())
-        .filter(|list| seen.insert(list.as_ptr().addr()));
-    let schemes = lists.flatten().map(|entry| entry.id.scheme.to_string()).collect();
-    let has_voted = directory.has_voted().filter(|has_voted| *has_voted || zxid != export.0);
-    let state =
-        import::convert(tree, zxid, &mut |note| tracing::warn!("{note}")).map_err(|why| anyhow!(why))?.state;
-    Ok(Some(Intact { examined, state, has_voted, schemes }))
-}
-
-/// The number of voters at the time of the snapshot. 0 before ZooKeeper 3.5.
-fn stored_voters(tree: &DataTree) -> u32 {
-    let lines =
-        tree.nodes().find(|(path, _)| *path == CONFIG_PATH).and_then(|(_, node)| node.data.as_deref());
-    String::from_utf8_lossy(lines.unwrap_or_default()).matches(":participant").count() as u32
-}
-
-/// Returns the number of ZooKeeper's voters, or 0 if it is unknown. Fails if it shows a changed size. A number in a
-/// snapshot can be outdated, so it is left to the comparison of all servers if ZooKeeper serves nobody.
-fn voters(copy: &Intact, running: &RunningZooKeeper, listed: usize) -> Result<u32> {
-    let stored = copy.examined.voters as usize;
-    match (copy.has_voted, running.voters) {
-        (Some(false), _) if listed > 1 => bail!(
-            "there is no file version-2/currentEpoch: check dataDir. If ZooKeeper ran alone, {}",
-            changed_size(1, listed)
-        ),
-        (Some(true), _) if listed == 1 && stored != 1 => bail!(
-            "these files belong to one server of an ensemble, and may lack acknowledged writes: roll back, and keep the \
-             size during the swap. Only if ZooKeeper itself was configured as a single server, delete version-2/currentEpoch"
-        ),
-        (Some(false) | None, _) => Ok(0),
-        (_, Some(voters)) => Ok(voters as u32),
-        _ if running.serves && ![0, listed].contains(&stored) => {
-            bail!(
-                "{}. If that number is outdated, allow the word mntr or conf in ZooKeeper",
-                changed_size(stored, listed)
-            )
-        }
-        _ => Ok(stored as u32),
-    }
-}
-
-fn changed_size(voters: usize, listed: usize) -> String {
-    format!(
-        "the number of servers would change from {voters} to {listed}: roll back, and keep the size during the swap"
-    )
-}
-
-fn expect_logins(config: &Config, schemes: &BTreeSet<String>) -> Result<()> {
+fn settings(config: &Config) -> Settings {
     let security = &config.security;
-    let needs = |scheme| schemes.contains(scheme) && !security.skips_acl;
-    ensure!(
-        !needs("sasl") || security.sasl_options.is_some(),
-        "ACLs name SASL users, but nobody could log in to zkd: set java.security.auth.login.config, or auth.client in the chart"
-    );
-    ensure!(
-        !needs("x509") || security.tls.as_ref().is_some_and(|tls| tls.trust_store.is_some()),
-        "ACLs name certificates, but zkd would accept none: set secureClientPort and a trust store, or tls.client in the chart"
-    );
-    Ok(())
+    Settings {
+        voters: Membership::of(config).listed().iter().filter(|server| server.votes).count(),
+        is_observer: matches!(&config.ensemble, Ensemble::ZooCfg { my_id, servers, .. }
+            if servers.iter().any(|server| server.id == *my_id && server.role == Role::Observer)),
+        is_in_chart: config.is_in_chart,
+        has_weights: config.has_weights,
+        accepts_wrong_digest: config.accepts_wrong_digest,
+        request_bytes_max: config.client_options.max_message_len as usize,
+        serves_tls: security.tls.is_some(),
+        grants_sasl: security.skips_acl || security.sasl_options.is_some(),
+        grants_x509: security.skips_acl || security.tls.as_ref().is_some_and(|tls| tls.trust_store.is_some()),
+    }
 }
 
 fn expect_room(config: &Config, state: &State) -> Result<()> {

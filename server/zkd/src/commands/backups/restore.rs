@@ -113,7 +113,7 @@ impl Restore {
             self.data_dir.as_deref(),
             self.log_dir.as_deref(),
         )?;
-        directories.expect_empty(source.as_slice())?;
+        directories.expect_empty(source.as_slice(), &directories.fenced_folders())?;
         let (myid, replaced) = (directories.myid()?, earlier_epochs::moved_from(&directories.data));
         let (disk, log_disk) = directories.create()?;
         let asked = Restoration {

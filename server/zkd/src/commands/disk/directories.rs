@@ -12,6 +12,7 @@ use zke_net::causes::chain;
 use zke_storage::disk::links;
 use zke_storage::disk::owner::{self, Owner};
 use zke_storage::{ReadOnlyDisk, RealDisk, StorageError};
+use zke_zookeeper_files::{FENCE, FOLDER};
 
 use super::target_directory::{contains, expect_empty, is_same};
 use crate::commands::report::{Failure, Outcome, Reason, storage};
@@ -101,12 +102,25 @@ impl Directories {
         Ok((disk, log_disk))
     }
 
-    /// Refuses directories with data. One of them may be in the other. `sources` are the paths that the command reads.
-    pub fn expect_empty(&self, sources: &[&Path]) -> Outcome<()> {
+    /// Returns ZooKeeper's folders, if a swap has fenced them. They must stay, so that ZooKeeper cannot start.
+    pub fn fenced_folders(&self) -> Vec<PathBuf> {
+        let folders = || self.paths().map(|dir| dir.join(FOLDER));
+        let is_fenced = folders().any(|folder| folder.join(FENCE).exists());
+        folders().filter(|_| is_fenced).collect()
+    }
+
+    /// Refuses directories with data, except `kept`. One of them may be in the other. `sources` are the paths that the
+    /// command reads.
+    pub fn expect_empty(&self, sources: &[&Path], kept: &[PathBuf]) -> Outcome<()> {
         let own: Vec<_> = self.paths().collect();
+        let allowed: Vec<_> = self.paths().chain(kept.iter().map(PathBuf::as_path)).collect();
         let advice = match self.config {
             Some(_) if sources.iter().any(|source| own.iter().any(|dir| contains(dir, source))) => {
                 ["Keep it: move it elsewhere first, or name new directories with dataDir and dataLogDir"; 2]
+            }
+            Some(_) if !kept.is_empty() => {
+                ["Keep its files: stop the server, and move all except myid and version-2 out of its dataDir and dataLogDir";
+                    2]
             }
             Some(_) => {
                 ["Keep its files: stop the server, and move all except myid out of its dataDir and dataLogDir";
@@ -117,7 +131,7 @@ impl Directories {
                 "Keep it, and name a new directory with --log-dir",
             ],
         };
-        own.iter().zip(advice).try_for_each(|(dir, advice)| expect_empty(dir, sources, &own, advice))
+        own.iter().zip(advice).try_for_each(|(dir, advice)| expect_empty(dir, sources, &allowed, advice))
     }
 
     /// The server's number, if the configuration describes an ensemble and the directory has a `myid`.

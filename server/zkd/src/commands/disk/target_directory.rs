@@ -11,8 +11,8 @@ use zke_storage::disk::links;
 use crate::commands::report::{Failure, Outcome, Reason};
 
 /// Refuses a directory that is not empty. A missing directory counts as empty. `advice` ends the refusal, and
-/// `sources` are the paths that the command reads. `targets` are all that it writes to, which the caller checks too.
-pub(crate) fn expect_empty(target: &Path, sources: &[&Path], targets: &[&Path], advice: &str) -> Outcome<()> {
+/// `sources` are the paths that the command reads. `allowed` are the folders that may be in it.
+pub(crate) fn expect_empty(target: &Path, sources: &[&Path], allowed: &[&Path], advice: &str) -> Outcome<()> {
     let dir = target.display();
     let read = |error: &io::Error| Failure::io(format_args!("read {dir}"), error);
     links::check(target).map_err(|error| read(&error))?;
@@ -22,9 +22,9 @@ pub(crate) fn expect_empty(target: &Path, sources: &[&Path], targets: &[&Path], 
     };
     for entry in entries {
         let name = entry.map_err(|error| read(&error))?.file_name();
-        let is_target = targets.iter().any(|other| is_same(other, &target.join(&name)));
+        let is_allowed = allowed.iter().any(|other| is_same(other, &target.join(&name)));
         // Ignore the entries that the file system, a refused attempt or the set-up of a server has created.
-        if name == "lost+found" || name == "lock" || name == "myid" || is_target {
+        if name == "lost+found" || name == "lock" || name == "myid" || is_allowed {
             continue;
         }
         let content = if sources.iter().any(|source| contains(target, source)) {

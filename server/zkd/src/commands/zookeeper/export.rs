@@ -39,7 +39,8 @@ impl Export {
         // later changes, and they must learn that the ephemeral nodes of other sessions were deleted.
         let zxid = Zxid(state.last_zxid().0 + 1);
         eprint!("{}", Losses::of(&state));
-        let snapshot = export::snapshot(&state, zxid).map_err(|why| Failure::new(Reason::Corrupt, why))?;
+        let snapshot =
+            export::snapshot(&state, zxid, "").map_err(|why| Failure::new(Reason::Corrupt, why))?;
         drop(state);
         let to = self.to.display();
         write_directory(&self.to, &snapshot, zxid.0)

@@ -94,7 +94,7 @@ impl Import {
             )
         };
         let target = self.member.ensemble_id.is_none().then(named).transpose()?;
-        target.iter().try_for_each(|target| target.expect_empty(&sources))?;
+        target.iter().try_for_each(|target| target.expect_empty(&sources, &[]))?;
         let directories: Vec<Files> = self.from.iter().map(Source::open).collect::<Outcome<_>>()?;
         let newest = newest(&directories)?;
         let (state, summary) = read(newest, OnLoss::of(self.accept_loss))?;

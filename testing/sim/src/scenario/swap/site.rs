@@ -7,14 +7,15 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
-use zke_consensus::{AsyncRuntime as _, InitialServer, Swap};
+use zke_consensus::swap_verdict::{self, RunningZooKeeper, Settings};
+use zke_consensus::{AsyncRuntime as _, Condition, InitialServer, Swap};
 use zke_sim_runtime::SimRuntime;
 use zke_test_client::raw;
 use zke_tree::EnsembleId;
 
-use super::zookeeper::{self, Data, Files, Folder, SharedFolder};
+use super::folder::{Files, Folder, SharedFolder};
+use super::zookeeper::ZooKeepers;
 use crate::connection::Connection;
 use crate::world::{End, PATIENCE, World};
 
@@ -31,19 +32,36 @@ pub enum Program {
 /// The paths whose creation either side has acknowledged.
 type Acknowledged = Arc<Mutex<BTreeSet<String>>>;
 
+/// What the clients of ZooKeeper do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OldClients {
+    Write,
+    Pause,
+    /// They write although zkd has taken the data, because somebody has overcome the fence. These writes were acknowledged.
+    Compete(BTreeSet<String>),
+}
+
 pub struct Site {
     pub world: World,
     pub random: StdRng,
     pub folders: Vec<SharedFolder>,
     pub acknowledged: Acknowledged,
+    pub zookeepers: ZooKeepers,
+    pub old_clients: OldClients,
+    /// Whether ZooKeeper continues in another container when a machine gets zkd.
+    pub leaves_orphans: bool,
+    pub accepts_wrong_digest: bool,
+    /// The files of a machine that has another directory in their place.
+    pub mislaid: Option<(usize, Folder)>,
     programs: Vec<Program>,
-    /// The machines on which ZooKeeper runs, and the data of its leader while it has a quorum.
-    running: Vec<usize>,
-    pub leader: Option<Data>,
+    /// The error with which zkd has last ended on each machine, until it starts again.
+    refusals: Arc<Mutex<Vec<Option<String>>>>,
 }
 
 impl Site {
-    pub fn new(world: World, servers: usize) -> Site {
+    /// `weights` are those of [`ZooKeepers`].
+    pub fn new(world: World, weights: Vec<usize>) -> Site {
+        let servers = weights.len();
         world.add_founders(servers);
         world.allow_several_histories();
         let acknowledged = Acknowledged::default();
@@ -51,19 +69,31 @@ impl Site {
             .for_each(|machine| world.spawn(keep_writing(world.clone(), machine, acknowledged.clone())));
         Site {
             random: StdRng::seed_from_u64(world.seed()),
-            folders: (0..servers).map(|_| Arc::new(Mutex::new(Folder::with(Data::default())))).collect(),
+            folders: weights.iter().map(|weight| Arc::new(Mutex::new(Folder::new(*weight > 0)))).collect(),
+            zookeepers: ZooKeepers::new(weights),
+            old_clients: OldClients::Write,
+            leaves_orphans: false,
+            accepts_wrong_digest: false,
+            mislaid: None,
             programs: vec![Program::ZooKeeper; servers],
-            running: Vec::new(),
-            leader: None,
+            refusals: Arc::new(Mutex::new(vec![None; servers])),
             acknowledged,
             world,
         }
     }
 
     pub fn listed(&self) -> Vec<InitialServer> {
-        (0..self.folders.len())
-            .map(|machine| InitialServer { node: self.world.node(machine), votes: true })
-            .collect()
+        let server = |(machine, weight): (usize, &usize)| InitialServer {
+            node: self.world.node(machine),
+            votes: *weight > 0,
+        };
+        self.zookeepers.weights.iter().enumerate().map(server).collect()
+    }
+
+    /// Why zkd waits or does not start on a machine.
+    pub fn message(&self, machine: usize) -> Option<String> {
+        let problem = || self.world.process(machine)?.clients.member.swap()?.problem();
+        self.refusals.lock()[machine].clone().or_else(problem)
     }
 
     /// Ends the program on a machine. `next` starts at the next tick.
@@ -73,6 +103,9 @@ impl Site {
             if self.world.has_power(machine) && self.random.random() { End::Kill } else { End::PowerLoss };
         self.world.end(machine, how).await;
         self.programs[machine] = next;
+        if !self.leaves_orphans {
+            self.zookeepers.running.remove(&machine);
+        }
     }
 
     pub fn has(&self, machine: usize, program: Program) -> bool {
@@ -91,69 +124,89 @@ impl Site {
                 self.start_zkd(machine).await;
             }
         }
-        self.run_zookeeper();
+        self.run_zookeeper(0.7);
         self.world.sleep(TICK).await;
     }
 
     async fn start_zkd(&mut self, machine: usize) {
-        let (world, folder) = (self.world.clone(), self.folders[machine].clone());
+        let world = self.world.clone();
         if !world.has_power(machine) {
             world.replace_disk(machine, world.disk(machine).crash());
         }
-        let disk = world.disk(machine);
-        let opened = Swap::open(&disk, Arc::new(Files { folder: folder.clone(), disk: disk.clone() }));
-        let offered = opened.and_then(|swap| {
-            if swap.is_undecided() {
-                let (examined, tree) = folder.lock().examine();
-                swap.offer(examined, tree)?;
-            }
-            Ok(Arc::new(swap))
-        });
-        match offered {
-            Ok(swap) => world.set_swap(machine, swap),
+        let opened = self.open(machine);
+        self.refusals.lock()[machine] = opened.as_ref().err().cloned();
+        match opened {
+            Ok(swap) => world.set_swap(machine, Arc::new(swap)),
             Err(error) => return world.note(format!("swap: machine {machine} does not start: {error}")),
         }
         world.starts(machine).await;
         let Some(process) = world.process(machine) else { return };
-        let (listed, ensemble) = (self.listed(), EnsembleId(self.random.random()));
+        let (listed, ensemble, refusals) =
+            (self.listed(), EnsembleId(self.random.random()), self.refusals.clone());
         self.world.spawn(async move {
             let member = &process.clients.member;
             let joining = async {
                 let joined = member.first_start(ensemble, &listed, PATIENCE, |_| async { None }).await;
                 world.note(format!("swap: the first start of machine {machine} ends with {joined:?}"));
+                refusals.lock()[machine] = joined.err().map(|error| error.to_string());
             };
             process
                 .clients
                 .stop
-                .run_until_cancelled(futures::future::join(joining, member.run_hand_back(&listed)))
+                .run_until_cancelled(futures::future::join(joining, member.run_swap(&listed)))
                 .await;
         });
     }
 
-    fn run_zookeeper(&mut self) {
-        let starts = |folder: &Folder| !folder.is_fenced && !folder.is_damaged;
-        let runs = |machine: &usize| {
-            self.has(*machine, Program::ZooKeeper) && starts(&self.folders[*machine].lock())
-        };
-        let (servers, running) = (self.folders.len(), Vec::from_iter((0..self.folders.len()).filter(runs)));
-        let mut folders: Vec<_> = running.iter().map(|machine| &self.folders[*machine]).collect();
-        folders.iter().for_each(|folder| folder.lock().was_started = true);
-        if running != self.running {
-            (self.leader, self.running) = (zookeeper::elect(&folders, servers), running);
+    /// Does what the daemon does before it starts its member.
+    fn open(&self, machine: usize) -> Result<Swap, String> {
+        let (folder, disk) = (&self.folders[machine], self.world.disk(machine));
+        let files = Files { folder: folder.clone(), disk: disk.clone() };
+        let swap = Swap::open(&disk, Arc::new(files)).map_err(|error| error.to_string())?;
+        if swap.is_undecided() {
+            let ZooKeepers { weights, leader, .. } = &self.zookeepers;
+            let running =
+                RunningZooKeeper { serves: leader.is_some() && weights.len() > 1, ..Default::default() };
+            let settings = Settings {
+                voters: self.zookeepers.voters(),
+                is_observer: weights[machine] == 0,
+                has_weights: self.zookeepers.has_weights(),
+                accepts_wrong_digest: self.accepts_wrong_digest,
+                ..Settings::default()
+            };
+            let (reading, tree) = folder.lock().read();
+            let examined = swap_verdict::judge(reading, &running, &settings)?.examined;
+            let tree = tree.filter(|_| examined.condition == Condition::Intact);
+            swap.offer(examined, tree).map_err(|error| error.to_string())?;
         }
-        let Some(leader) = &mut self.leader else { return };
-        assert!(
-            !(0..servers).any(|machine| self.world.serves(machine)),
-            "MODEL: ZooKeeper and zkd both serve"
-        );
-        leader.expect_all(&self.acknowledged.lock());
-        let path = format!("/w{}", self.world.chronicle().now_us());
-        leader.create(path.clone());
-        folders.shuffle(&mut self.random);
-        folders.truncate(self.random.random_range(1..=servers));
-        folders.iter().for_each(|folder| folder.lock().data = Some(leader.clone()));
-        if 2 * folders.len() > servers {
-            self.acknowledged.lock().insert(path);
+        Ok(swap)
+    }
+
+    /// Starts ZooKeeper where it can start, and makes one write, which reaches each server with this `chance`.
+    pub fn run_zookeeper(&mut self, chance: f64) {
+        for (machine, folder) in self.folders.iter().enumerate() {
+            let mut folder = folder.lock();
+            if self.programs[machine] == Program::ZooKeeper && !folder.is_fenced && !folder.is_damaged {
+                folder.was_started = true;
+                self.zookeepers.running.insert(machine);
+            }
+        }
+        self.zookeepers.elect(&self.folders, &mut self.random);
+        let Some(leader) = &self.zookeepers.leader else { return };
+        let (path, mut acknowledged) =
+            (format!("/w{}", self.world.chronicle().now_us()), self.acknowledged.lock());
+        let acknowledged = match &mut self.old_clients {
+            OldClients::Pause => return,
+            OldClients::Compete(acknowledged) => acknowledged,
+            OldClients::Write => {
+                let zkd_serves = (0..self.folders.len()).any(|machine| self.world.serves(machine));
+                assert!(!zkd_serves, "MODEL: ZooKeeper and zkd both serve");
+                leader.expect_all(&acknowledged);
+                &mut *acknowledged
+            }
+        };
+        if self.zookeepers.write(&path, chance, &self.folders, &mut self.random) {
+            acknowledged.insert(path);
         }
     }
 }

@@ -1,155 +1,87 @@
-//! A model of ZooKeeper's disks and of its election. A tree is a set of paths.
+//! A model of the running servers of ZooKeeper: their election, their quorum, and what each write leaves on their disks.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::sync::Arc;
 
-use parking_lot::Mutex;
-use zke_consensus::{Condition, Examined, OldFiles, OldPosition};
-use zke_storage::{Disk as _, SimDisk};
-use zke_tree::{State, StateBuilder, StoredNode};
-use zke_wire::{Acl, Zxid};
+use rand::Rng as _;
+use rand::rngs::StdRng;
 
-#[derive(Clone, Debug, Default)]
-pub struct Data {
-    pub position: OldPosition,
-    pub paths: BTreeSet<String>,
+use super::folder::{Data, SharedFolder};
+
+pub struct ZooKeepers {
+    /// The weight of each server. An observer has none, and writes no log, as with `syncEnabled=false`.
+    pub weights: Vec<usize>,
+    /// A fence stops only a start, so these continue behind one.
+    pub running: BTreeSet<usize>,
+    /// The servers of the last election, and the data of their leader if they are a quorum.
+    elected: BTreeSet<usize>,
+    pub leader: Option<Data>,
 }
 
-/// ZooKeeper's part of one volume.
-#[derive(Clone, Debug, Default)]
-pub struct Folder {
-    pub data: Option<Data>,
-    pub is_damaged: bool,
-    pub is_fenced: bool,
-    pub was_started: bool,
-    staged: Option<Data>,
-}
-
-pub type SharedFolder = Arc<Mutex<Folder>>;
-
-impl Folder {
-    pub fn with(data: Data) -> Folder {
-        Folder { data: Some(data), ..Folder::default() }
+impl ZooKeepers {
+    pub fn new(weights: Vec<usize>) -> ZooKeepers {
+        ZooKeepers { weights, running: BTreeSet::new(), elected: BTreeSet::new(), leader: None }
     }
 
-    pub fn intact_position(&self) -> Option<OldPosition> {
-        self.data.as_ref().filter(|_| !self.is_damaged).map(|data| data.position)
+    pub fn voters(&self) -> usize {
+        self.weights.iter().filter(|weight| **weight > 0).count()
     }
 
-    pub fn examine(&self) -> (Examined, Option<State>) {
-        let Some(Data { position, paths }) = &self.data else { return (Examined::default(), None) };
-        let condition = if self.is_damaged { Condition::Damaged } else { Condition::Intact };
-        let examined =
-            Examined { condition, position: *position, accepted_epoch: position.epoch as u64, voters: 0 };
-        let (mut builder, acl, zxid) =
-            (StateBuilder::default(), Arc::from([Acl::open()]), Zxid(position.zxid));
-        for path in paths {
-            let node = StoredNode {
-                path,
-                acl: &acl,
-                data: None,
-                owner: 0,
-                czxid: zxid,
-                mzxid: zxid,
-                pzxid: zxid,
-                version: 0,
-                cversion: 0,
-                aversion: 0,
-                ctime_ms: 0,
-                mtime_ms: 0,
-            };
-            builder.add_node(&node).expect("each path is a child of the root");
+    pub fn has_weights(&self) -> bool {
+        self.weights.iter().any(|weight| *weight > 1)
+    }
+
+    fn is_quorum(&self, servers: impl IntoIterator<Item = usize>) -> bool {
+        2 * servers.into_iter().map(|server| self.weights[server]).sum::<usize>() > self.weights.iter().sum()
+    }
+
+    /// Elects the newest of the running servers, if they have changed. It sends the others its log or a snapshot.
+    /// An empty server has no vote, because ZooKeeper itself could lose writes through it.
+    pub fn elect(&mut self, folders: &[SharedFolder], random: &mut StdRng) {
+        if self.elected == self.running {
+            return;
         }
-        (examined, (!self.is_damaged).then(|| builder.finish(zxid)))
-    }
-}
-
-/// Elects the newest of the running servers, which copies its data to the others. Returns `None` without a quorum.
-/// An empty server has no vote, because ZooKeeper itself could lose writes through it.
-pub fn elect(running: &[&SharedFolder], servers: usize) -> Option<Data> {
-    let copies: Vec<Data> = running.iter().filter_map(|folder| folder.lock().data.clone()).collect();
-    let has_quorum = 2 * copies.len() > servers;
-    let mut newest = copies.into_iter().max_by_key(|data| data.position).filter(|_| has_quorum)?;
-    newest.position.epoch += 1;
-    running.iter().for_each(|folder| folder.lock().data = Some(newest.clone()));
-    Some(newest)
-}
-
-impl Data {
-    pub fn expect_all(&self, acknowledged: &BTreeSet<String>) {
-        let lost = acknowledged.difference(&self.paths).next();
-        assert!(lost.is_none(), "DUR: ZooKeeper has a tree without {lost:?}");
-    }
-
-    pub fn create(&mut self, path: String) {
-        self.position.zxid = self.position.zxid.max(self.position.epoch << 32) + 1;
-        self.paths.insert(path);
-    }
-}
-
-/// The folder as one process of zkd sees it. It shares the power of that process's disk.
-pub struct Files {
-    pub folder: SharedFolder,
-    pub disk: SimDisk,
-}
-
-impl Files {
-    /// The power can fail before the change, and after it.
-    fn change(&self, change: impl FnOnce(&mut Folder)) -> io::Result<()> {
-        self.disk.sync_dir()?;
-        change(&mut self.folder.lock());
-        self.disk.sync_dir()
-    }
-}
-
-impl OldFiles for Files {
-    fn position(&self) -> io::Result<Option<OldPosition>> {
-        Ok(self.folder.lock().data.as_ref().map(|data| data.position))
-    }
-
-    fn changed_since_last_start(&self) -> bool {
-        false
-    }
-
-    fn is_fenced(&self) -> io::Result<bool> {
-        Ok(self.folder.lock().is_fenced)
-    }
-
-    fn fence(&self) -> io::Result<()> {
-        self.change(|folder| folder.is_fenced = true)
-    }
-
-    fn expect_room(&self, _: u64, _: u64) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn stage(&self, state: &State, zxid: Zxid) -> io::Result<()> {
-        let mut paths = BTreeSet::new();
-        state.each_stored_node(&mut |node| {
-            paths.extend(node.path.starts_with("/w").then(|| node.path.to_owned()))
-        });
-        let position = OldPosition { epoch: zxid.epoch().into(), zxid: zxid.0 };
-        self.change(|folder| folder.staged = None)?;
-        self.change(|folder| folder.staged = Some(Data { position, paths }))
-    }
-
-    fn install(&self, zxid: Zxid) -> io::Result<()> {
-        if self.position()?.is_none_or(|position| position.zxid != zxid.0) {
-            self.change(|folder| (folder.data, folder.is_damaged) = (None, false))?;
-            self.change(|folder| {
-                folder.data = folder.staged.take().filter(|staged| staged.position.zxid == zxid.0);
-                assert!(folder.data.is_some(), "MODEL: the export {zxid} is installed, but is not staged");
-            })?;
+        self.elected.clone_from(&self.running);
+        let copies = self.running.iter().filter(|server| self.weights[**server] > 0);
+        let copies = Vec::from_iter(
+            copies.filter_map(|server| Some((*server, folders[*server].lock().data.clone()?))),
+        );
+        let has_quorum = self.is_quorum(copies.iter().map(|(server, _)| *server));
+        self.leader =
+            copies.into_iter().map(|(_, data)| data).max_by_key(|data| data.position).filter(|_| has_quorum);
+        let Some(leader) = &mut self.leader else { return };
+        leader.position.epoch += 1;
+        for server in &self.running {
+            let mut folder = folders[*server].lock();
+            let own = folder.data.as_ref().map(|data| data.position.zxid);
+            if own == Some(leader.position.zxid) {
+                folder.data = Some(leader.clone());
+            } else if own.is_none() || self.weights[*server] == 0 || random.random() {
+                folder.receive_snapshot(leader);
+            } else {
+                folder.receive_log(leader);
+            }
         }
-        self.change(|folder| folder.was_started = false)
     }
 
-    fn remove_fence(&self) -> io::Result<()> {
-        self.change(|folder| folder.is_fenced = false)
-    }
-
-    fn has_run_on(&self, _: Zxid) -> bool {
-        self.folder.lock().was_started
+    /// Creates a node, which reaches each running participant with this `chance`. Returns whether it is acknowledged.
+    pub fn write(&mut self, path: &str, chance: f64, folders: &[SharedFolder], random: &mut StdRng) -> bool {
+        let voters = self.running.iter().copied().filter(|server| self.weights[*server] > 0);
+        let reached = Vec::from_iter(voters.filter(|_| random.random_bool(chance)));
+        let is_committed = self.is_quorum(reached.iter().copied());
+        let Some(leader) = &mut self.leader else { return false };
+        leader.create(path.to_owned());
+        for server in &self.running {
+            let mut folder = folders[*server].lock();
+            if reached.contains(server) {
+                folder.receive_log(leader);
+            }
+            if is_committed
+                && (reached.contains(server) || self.weights[*server] == 0)
+                && random.random_bool(0.2)
+            {
+                folder.receive_snapshot(leader);
+            }
+        }
+        is_committed
     }
 }
