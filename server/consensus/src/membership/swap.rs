@@ -181,6 +181,10 @@ impl Swap {
         self.standing().phase < Phase::Joined
     }
 
+    pub fn is_fenced(&self) -> bool {
+        self.standing().phase.needs_fence()
+    }
+
     /// Whether these files are no reason to expect that the swap fails.
     pub fn is_prepared(&self) -> bool {
         let Examined { condition, doubt, has_weights, .. } = self.standing().files;

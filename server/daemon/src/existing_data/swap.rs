@@ -32,7 +32,7 @@ pub(crate) async fn open(config: &Config, disk: &RealDisk) -> Result<Option<Arc<
         examination::expect_stopped(config, &files.place).await?;
         let swap = Swap::open(disk, files.clone())?;
         if swap.is_undecided() {
-            let (examined, tree) = examination::examine(config, &files, swap.last_export()).await?;
+            let (examined, tree) = examination::examine(config, &files, &swap).await?;
             swap.offer(examined, tree)?;
         }
         anyhow::Ok(Some(Arc::new(swap)))

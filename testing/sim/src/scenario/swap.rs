@@ -141,6 +141,8 @@ impl Site {
         self.install(machine, Zkd).await;
         self.folders[machine].lock().is_damaged = true;
         self.finish_swap(Keep::Everything).await;
+        // Later steps start ZooKeeper on these files.
+        self.folders[machine].lock().is_damaged = false;
     }
 
     /// Gives one member an empty volume, one from before the swap, or one with a write that the swap has not seen.

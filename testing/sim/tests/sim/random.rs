@@ -78,7 +78,7 @@ fn no_seed_loses_a_write_in_a_swap_or_on_the_way_back() {
 
 #[test]
 fn an_old_volume_with_a_write_that_the_swap_has_not_seen_is_refused() {
-    let outcome = Scenario::Swap.run(982);
+    let outcome = Scenario::Swap.run(3);
     assert!(outcome.findings.is_empty(), "{:?}", outcome.findings);
     assert_eq!(outcome.notes("the newer files are refused"), 1);
 }

@@ -10,13 +10,15 @@ use super::standing::{Condition, Doubt, Examined, OldPosition};
 /// Room for the ACL and the flags of a request that creates a node.
 const CREATE_BYTES: usize = 1 << 10;
 
-/// The settings of this server that the verdict depends on.
+/// The settings and the state of this server that the verdict depends on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
     /// The number of participants in its list.
     pub voters: usize,
     pub is_observer: bool,
     pub is_in_chart: bool,
+    /// Whether an earlier start has added the fence. The other servers may then serve already.
+    pub is_fenced: bool,
     /// Whether its file has groups, weights or an oracle.
     pub has_weights: bool,
     pub accepts_wrong_digest: bool,
@@ -88,6 +90,15 @@ pub struct Verdict {
 
 /// Returns the verdict, or the reason why this server must not start.
 pub fn judge(reading: Reading, running: &RunningZooKeeper, own: &Settings) -> Result<Verdict, String> {
+    of_reading(reading, running, own).map_err(|why| match own.is_fenced {
+        true => format!(
+            "{why}. But this server has its fence, so do not roll back: undo the change since its last start"
+        ),
+        false => why,
+    })
+}
+
+fn of_reading(reading: Reading, running: &RunningZooKeeper, own: &Settings) -> Result<Verdict, String> {
     if running.has_tls && !own.serves_tls {
         return Err("ZooKeeper serves clients with TLS, and zkd would not: set secureClientPort, or tls.client in the \
                     chart"
@@ -134,7 +145,7 @@ pub fn judge(reading: Reading, running: &RunningZooKeeper, own: &Settings) -> Re
             Err(doubted) => doubted,
         },
     };
-    if running.serves || own.voters == 1 && !own.is_observer {
+    if !own.is_fenced && (running.serves || own.voters == 1 && !own.is_observer) {
         return Err(format!("its files cannot be imported: {why}. {remedy}See docs/reference/swap.md"));
     }
     passes(examined, &format!("the files of ZooKeeper on this server are not used: {why}"))

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow, ensure};
 use zke_consensus::swap_verdict::{self, Settings, Verdict};
-use zke_consensus::{Condition, Examined, SWAP_LOG, memory_holds, memory_limit_for, volume_bytes_min};
+use zke_consensus::{Condition, Examined, SWAP_LOG, Swap, memory_holds, memory_limit_for, volume_bytes_min};
 use zke_storage::ReadOnlyDisk;
 use zke_tree::State;
-use zke_wire::Zxid;
 use zke_zookeeper_files::Place;
 
 use super::files::{Files, expect_free};
@@ -50,19 +49,19 @@ fn is_open(_place: &Place) -> bool {
     false
 }
 
-/// Reads all files, and asks the other servers about ZooKeeper. `export` is the last zxid of an earlier hand-back.
+/// Reads all files, and asks the other servers about ZooKeeper.
 pub(super) async fn examine(
     config: &Config,
     files: &Arc<Files>,
-    export: Zxid,
+    swap: &Swap,
 ) -> Result<(Examined, Option<State>)> {
     let volumes = if config.is_in_chart { chart_volume::mounted(config) } else { Vec::new() };
-    let owned = Arc::clone(files);
+    let (owned, export) = (Arc::clone(files), swap.last_export());
     let reading = tokio::task::spawn_blocking(move || reading::read(&owned, &volumes, export));
     let running = Neighbours::of(config).running_zookeeper().await;
     let (reading, tree) = reading.await??;
     let Verdict { examined, message } =
-        swap_verdict::judge(reading, &running, &settings(config)).map_err(|why| anyhow!(why))?;
+        swap_verdict::judge(reading, &running, &settings(config, swap)).map_err(|why| anyhow!(why))?;
     tree.iter().try_for_each(|tree| expect_room(config, tree))?;
     let (nodes, zxid) = (tree.as_ref().map(State::node_count), tree.as_ref().map(State::last_zxid));
     let (zxid, directory) = (zxid.map(tracing::field::display), files.place.data_dir.display());
@@ -73,13 +72,14 @@ pub(super) async fn examine(
     Ok((examined, tree.filter(|_| examined.condition == Condition::Intact)))
 }
 
-fn settings(config: &Config) -> Settings {
+fn settings(config: &Config, swap: &Swap) -> Settings {
     let security = &config.security;
     Settings {
         voters: Membership::of(config).listed().iter().filter(|server| server.votes).count(),
         is_observer: matches!(&config.ensemble, Ensemble::ZooCfg { my_id, servers, .. }
             if servers.iter().any(|server| server.id == *my_id && server.role == Role::Observer)),
         is_in_chart: config.is_in_chart,
+        is_fenced: swap.is_fenced(),
         has_weights: config.has_weights,
         accepts_wrong_digest: config.accepts_wrong_digest,
         request_bytes_max: config.client_options.max_message_len as usize,

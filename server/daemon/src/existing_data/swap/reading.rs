@@ -18,8 +18,8 @@ use crate::existing_data::{chart_volume, import};
 /// The size of a request `setData` without its path and its data.
 const SET_DATA_BYTES: usize = 20;
 
-/// Also returns the tree, if the files have no damage. `volumes` are searched for other files of ZooKeeper. Fails only if
-/// the system cannot read the files.
+/// Also returns the tree, if the files have no damage. `volumes` are searched for other files of ZooKeeper. `export` is
+/// the last zxid of an earlier hand-back. Fails only if the system cannot read the files.
 pub(super) fn read(files: &Files, volumes: &[PathBuf], export: Zxid) -> Result<(Reading, Option<State>)> {
     if let Some(reading) = elsewhere(files, volumes) {
         return Ok((reading, None));

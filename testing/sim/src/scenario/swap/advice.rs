@@ -90,10 +90,11 @@ impl Site {
             return true;
         }
         if says("Correct that") {
-            let has_majority = self.zookeepers.voters() > 1 && !self.zookeepers.has_weights();
-            match has_majority && self.random.random() {
-                true => *self.folders[machine].lock() = Folder::default(),
-                false => self.folders[machine].lock().is_damaged = false,
+            let mut folder = self.folders[machine].lock();
+            folder.is_damaged = false;
+            if self.zookeepers.voters() > 1 && self.random.random() {
+                folder.is_fenced = false;
+                self.mislaid = Some((machine, mem::take(&mut folder)));
             }
             return true;
         }

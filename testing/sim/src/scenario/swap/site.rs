@@ -170,6 +170,7 @@ impl Site {
             let settings = Settings {
                 voters: self.zookeepers.voters(),
                 is_observer: weights[machine] == 0,
+                is_fenced: swap.is_fenced(),
                 has_weights: self.zookeepers.has_weights(),
                 accepts_wrong_digest: self.accepts_wrong_digest,
                 ..Settings::default()
