@@ -1,5 +1,8 @@
 //! Replaces Apache ZooKeeper in place, and hands the data back: `cargo xtask migration`.
 
+mod chart;
+mod mistakes;
+
 use std::fs;
 use std::path::PathBuf;
 
@@ -16,9 +19,13 @@ const SETTING: &str = "-Dzookeeper.zke.replaceZooKeeper=true";
 
 /// Starts ZooKeeper on servers whose file both programs can read.
 fn start(count: usize) -> Members {
+    start_with(count, "")
+}
+
+fn start_with(count: usize, lines: &str) -> Members {
     let sasl = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
     let mut members =
-        Members::configure(count, &format!("initLimit=10\nsyncLimit=5\npreAllocSize=64\n{sasl}\n"));
+        Members::configure(count, &format!("initLimit=10\nsyncLimit=5\npreAllocSize=64\n{sasl}\n{lines}"));
     members.iter_mut().for_each(launch_zookeeper);
     members.wait_serving().unwrap();
     create(&members[0], "/first");
@@ -61,6 +68,15 @@ fn hand_back(server: &Server, option: &str) -> Ended {
     zkd(&["hand-back", "--config", text(&server.config()), option])
 }
 
+/// The lines of servers in `/zookeeper/config` of each server.
+fn listed(members: &Members) -> Vec<Vec<String>> {
+    let of = |server: &Server| {
+        let text = raw::data_of(Raw::connect(server.address).0.call(raw::get("/zookeeper/config"))).0;
+        text.lines().filter(|line| line.starts_with("server.")).map(str::to_owned).collect()
+    };
+    members.iter().map(of).collect()
+}
+
 fn files(server: &Server) -> Vec<(PathBuf, Vec<u8>)> {
     let paths = fs::read_dir(server.data().join("version-2")).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<_> = paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect();
@@ -74,6 +90,7 @@ fn servers_are_swapped_handed_back_and_swapped_again_with_all_writes_and_the_ses
     let _turn = turn();
     for count in [1, 3] {
         let (mut members, last) = (start(count), count - 1);
+        let lists = listed(&members);
         members[0].kill().unwrap();
         if count == 1 {
             members[0].start().unwrap();
@@ -122,8 +139,13 @@ fn servers_are_swapped_handed_back_and_swapped_again_with_all_writes_and_the_ses
         hand_back(&members[last], "--yes").succeeded_without_artifact();
         members[0].wait_logged("this server has handed its data back", 1).unwrap();
         expect_refusal(&mut members[0], &[], "start ZooKeeper");
-        members.iter_mut().for_each(launch_zookeeper);
+        launch_zookeeper(&mut members[0]);
+        if count > 1 {
+            hand_back(&members[last], "--timeout=60").succeeded_without_artifact();
+        }
+        members.iter_mut().skip(1).for_each(launch_zookeeper);
         check(&mut members, "/back");
+        assert_eq!(listed(&members), lists);
         members.iter_mut().for_each(|server| launch_zkd(server, &[SETTING]));
         check(&mut members, "/again");
     }
@@ -162,12 +184,20 @@ fn what_is_known_in_advance_stops_the_first_server_while_the_others_serve() {
     let (log, mut bytes) = before.into_iter().rfind(|(path, _)| text(path).contains("/log.")).unwrap();
     bytes[40] ^= 1;
     fs::write(log, bytes).unwrap();
-    expect_refusal(first, &[SETTING], "cannot be imported");
+    expect_refusal(first, &[SETTING], "so that ZooKeeper copies the data again");
     first.lose_disk(1).unwrap();
     expect_refusal(first, &[SETTING], "has no files of ZooKeeper");
     first.lose_disk(1).unwrap();
     expect_refusal(&mut beside, &[SETTING], "To begin with an empty tree");
     members[1].wait_serving().unwrap();
+
+    // As the message about damaged files advises, ZooKeeper copies the data again.
+    launch_zookeeper(&mut members[0]);
+    members.wait_serving().unwrap();
+    create(&members[0], "/later");
+    members.iter_mut().for_each(|server| launch_zkd(server, &[SETTING, "-Dzookeeper.skipACL=yes"]));
+    members.wait_serving().unwrap();
+    assert!(mistakes::has(&members[0], "/large"));
 }
 
 #[test]
