@@ -5,6 +5,7 @@ mod chain;
 mod directories;
 mod follow;
 mod subtree;
+pub mod swap;
 
 use std::fs;
 use std::path::Path;
@@ -17,6 +18,7 @@ use self::chain::{CHAIN, RUNNING_CHAIN, VERSION_WITHOUT_CHAIN};
 use self::directories::{ENSEMBLE, STANDALONE};
 use self::follow::{FOLLOWING, TAKEN_OVER};
 use self::subtree::SUBTREE;
+use self::swap::{SWAPPED, VERSIONS_WITHOUT_SWAP};
 
 pub use self::follow::describe_following;
 
@@ -63,6 +65,11 @@ fn a_take_over_of_a_release_stays_final() -> Result<()> {
 }
 
 #[test]
+fn a_swap_of_a_release_raises_no_alarm_and_is_handed_back() -> Result<()> {
+    SWAPPED.expect_recorded()
+}
+
+#[test]
 fn the_archived_log_of_each_release_and_of_this_build_is_replayed() -> Result<()> {
     let (zkd, folder) = (crate::present_zkd()?, tempfile::tempdir()?);
     (CHAIN.write)(&zkd, folder.path())?;
@@ -76,11 +83,25 @@ fn the_archived_log_of_each_release_is_continued_pruned_and_restored() -> Result
     RUNNING_CHAIN.expect_recorded()
 }
 
-/// Makes all fixtures of a release with its server. Later ones are made from earlier ones.
+/// Makes the missing fixtures of a release with its server. Later ones are made from earlier ones.
 pub fn record(zkd: &Path, release: Release) -> Result<()> {
-    let all = [STANDALONE, ENSEMBLE, BACKUP, ENCRYPTED, SUBTREE, FOLLOWING, TAKEN_OVER, CHAIN, RUNNING_CHAIN];
+    let all = [
+        STANDALONE,
+        ENSEMBLE,
+        BACKUP,
+        ENCRYPTED,
+        SUBTREE,
+        FOLLOWING,
+        TAKEN_OVER,
+        CHAIN,
+        RUNNING_CHAIN,
+        SWAPPED,
+    ];
     for fixture in all.iter().filter(|fixture| fixture.exists_in(release)) {
         let folder = release.folder()?.join(fixture.folder);
+        if folder.join(ANSWERS).exists() {
+            continue;
+        }
         fs::create_dir_all(&folder)?;
         (fixture.write)(zkd, &folder).with_context(|| format!("write {}", folder.display()))?;
         fs::write(folder.join(ANSWERS), fixture.answers(zkd, &folder)?)?;
@@ -92,6 +113,7 @@ impl Fixture {
     fn exists_in(&self, release: Release) -> bool {
         release.apply_level >= self.since_level
             && !(self.folder.ends_with(CHAIN.folder) && release.version == VERSION_WITHOUT_CHAIN)
+            && !(self.folder == SWAPPED.folder && VERSIONS_WITHOUT_SWAP.contains(&release.version))
     }
 
     fn answers(&self, zkd: &Path, folder: &Path) -> Result<String> {

@@ -10,6 +10,7 @@ use zke_test_client::raw;
 
 use crate::answers::{call, log_in};
 use crate::content::ROOTS;
+use crate::fixtures::swap;
 use crate::present_zkd;
 use crate::site::{Site, with_admin};
 
@@ -22,6 +23,37 @@ fn either_version_leads_hands_over_and_sends_a_snapshot_to_the_other() -> Result
     let (released, present) = (history::programs(LATEST.commit, LATEST.build)?.join("zkd"), present_zkd()?);
     work_together(&released, &present)?;
     work_together(&present, &released)
+}
+
+#[test]
+#[ignore = "needs the Git history: cargo xtask test --only upgrade"]
+fn a_swapped_ensemble_is_updated_rolled_back_handed_back_and_swapped_again_by_both_versions() -> Result<()> {
+    let (released, present) = (history::programs(LATEST.commit, LATEST.build)?.join("zkd"), present_zkd()?);
+    // The fixture has ACLs for logins that are not configured.
+    let settings = format!("{}\nskipACL=yes", swap::SETTING);
+    for through in [0, 2] {
+        let mut site = Site::configure(&released, 3, &settings)?.open(&LATEST.folder()?.join("swapped"))?;
+        let paths = |site: &Site| Ok::<_, anyhow::Error>(site.tree()?.len());
+        let before = paths(&site)?;
+        for (program, members) in [(&present, 0..3), (&released, 0..3), (&present, 1..3)] {
+            for member in members {
+                site.servers[member].shut_down()?;
+                site.servers[member].command = server::zkd(program);
+                site.servers[member].start()?;
+            }
+        }
+        ensure!(paths(&site)? == before, "the tree has changed");
+        let mut client = log_in(site.servers[0].address)?.0;
+        call(&mut client, raw::create("/kept", "", 0))?;
+        swap::hand_back(&site, through)?;
+        site.kill()?;
+        // ZooKeeper deletes this file when it starts on the export.
+        site.servers.iter().try_for_each(|server| std::fs::remove_file(server.data().join("initialize")))?;
+        site.servers.start_all()?;
+        call(&mut log_in(site.servers[2].address)?.0, raw::get("/kept"))?;
+        swap::hand_back(&site, through)?;
+    }
+    Ok(())
 }
 
 /// Runs two members with one program, and the third with the other.
