@@ -97,6 +97,13 @@ impl Site {
         let heaviest = self.machines().max_by_key(|machine| self.zookeepers.weights[*machine]);
         let machine =
             heaviest.filter(|_| self.random.random()).unwrap_or(self.random.random_range(self.machines()));
+        // With weights, it then acknowledges writes alone.
+        if self.zookeepers.weights[machine] > 1 {
+            for other in self.machines().filter(|other| *other != machine) {
+                self.install(other, Zkd).await;
+            }
+            self.run_zookeeper(1.0);
+        }
         self.install(machine, Zkd).await;
         self.mislaid = Some((machine, self.folders[machine].lock().clone()));
         match self.random.random() {
@@ -235,6 +242,10 @@ impl Site {
 
     /// Deletes the files of zkd, or most fences. zkd must then serve neither the old tree nor its own, until a side is chosen.
     async fn misuse(&mut self) {
+        // With weights, ZooKeeper's side may be lost with the files of one server.
+        if self.zookeepers.has_weights() && self.folders.iter().any(|folder| folder.lock().data.is_none()) {
+            return;
+        }
         for machine in self.machines() {
             self.install(machine, ZooKeeper).await;
         }

@@ -143,9 +143,9 @@ const FINDS: [Find; 49] = [
     find("no-fence", "MODEL", 1).within(Scenario::Swap),
     find("any-copy-chosen", "DUR", 1).within(Scenario::Swap),
     find("export-while-serving", "DUR", 1).within(Scenario::Swap),
-    find("short-log-counted", "DUR", 1).within(Scenario::Swap),
+    find("short-log-counted", "DUR", 7).within(Scenario::Swap),
     find("weights-ignored", "DUR", 1).within(Scenario::Swap),
-    find("fence-trusted", "LIVE", 1).within(Scenario::Swap),
+    find("fence-trusted", "LIVE", 18).within(Scenario::Swap),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

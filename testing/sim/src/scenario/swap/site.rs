@@ -192,7 +192,12 @@ impl Site {
                 self.zookeepers.running.insert(machine);
             }
         }
-        self.zookeepers.elect(&self.folders, &mut self.random);
+        if self.zookeepers.elect(&self.folders, &mut self.random) {
+            let ZooKeepers { running, leader, .. } = &self.zookeepers;
+            let position = leader.as_ref().map(|leader| leader.position);
+            self.world
+                .note(format!("swap: ZooKeeper runs on {running:?}, and its leader is at {position:x?}"));
+        }
         let Some(leader) = &self.zookeepers.leader else { return };
         let (path, mut acknowledged) =
             (format!("/w{}", self.world.chronicle().now_us()), self.acknowledged.lock());

@@ -34,13 +34,19 @@ impl ZooKeepers {
         2 * servers.into_iter().map(|server| self.weights[server]).sum::<usize>() > self.weights.iter().sum()
     }
 
-    /// Elects the newest of the running servers, if they have changed. It sends the others its log or a snapshot.
-    /// An empty server has no vote, because ZooKeeper itself could lose writes through it.
-    pub fn elect(&mut self, folders: &[SharedFolder], random: &mut StdRng) {
-        if self.elected == self.running {
-            return;
+    /// Holds an election if the running servers have changed, and returns whether they have.
+    pub fn elect(&mut self, folders: &[SharedFolder], random: &mut StdRng) -> bool {
+        let has_changed = self.elected != self.running;
+        if has_changed {
+            self.elected.clone_from(&self.running);
+            self.elect_now(folders, random);
         }
-        self.elected.clone_from(&self.running);
+        has_changed
+    }
+
+    /// Elects the newest of the running servers. It sends the others its log or a snapshot.
+    /// An empty server has no vote, because ZooKeeper itself could lose writes through it.
+    fn elect_now(&mut self, folders: &[SharedFolder], random: &mut StdRng) {
         let copies = self.running.iter().filter(|server| self.weights[**server] > 0);
         let copies = Vec::from_iter(
             copies.filter_map(|server| Some((*server, folders[*server].lock().data.clone()?))),
