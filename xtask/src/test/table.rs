@@ -299,7 +299,7 @@ stages! {
         minutes: 16,
         subject: "server/daemon/src/chart/swap server/daemon/src/admin/hand_back cli/src/operate/hand_back
             charts/zke/templates/plain/_swap e2e/tests/pods/subchart/swap e2e/tests/pods/old-zookeeper/ e2e/bitnami/
-            docs/tasks/swap",
+            cli/src/reach/unmanaged cli/src/observe/status/swap docs/tasks/swap",
         ignored: &["e2e::pods::subchart::swap::"],
         work: |run| run.on_cluster(2),
         ..FULL_CLUSTER
