@@ -19,7 +19,7 @@ pub struct Settings {
     pub is_in_chart: bool,
     /// Whether an earlier start has added the fence. The other servers may then serve already.
     pub is_fenced: bool,
-    /// Whether its file has groups, weights or an oracle.
+    /// Whether its file has groups, weights or an oracle, or `/zookeeper/config` has them, even in damaged files.
     pub has_weights: bool,
     pub accepts_wrong_digest: bool,
     /// `jute.maxbuffer`.
@@ -68,8 +68,6 @@ pub struct Content {
     pub has_voted: Option<bool>,
     /// The number of voters in `/zookeeper/config`. 0 before ZooKeeper 3.5.
     pub voters: u32,
-    /// Whether that node has groups or weights.
-    pub has_weights: bool,
     /// The finding that the log ends before the snapshot.
     pub short_log: Option<String>,
     /// The finding that the tree does not match ZooKeeper's digest.
@@ -164,7 +162,6 @@ fn of_content(
         accepted_epoch,
         has_voted,
         voters,
-        has_weights,
         short_log,
         wrong_digest,
         has_sasl_acl,
@@ -174,7 +171,6 @@ fn of_content(
     let examined = Examined {
         accepted_epoch: *accepted_epoch,
         voters: old_voters(*has_voted, *voters as usize, running, own.voters)? as u32,
-        has_weights: doubted.has_weights || *has_weights,
         ..doubted
     };
     if *has_sasl_acl && !own.grants_sasl {
@@ -314,7 +310,7 @@ mod tests {
             (sized(16 << 20), three(), ["jute.maxbuffer=16777216"; 2]),
             (sized(17 << 20), three(), ["no value of jute.maxbuffer helps"; 2]),
             (Reading::Read(short.clone()), three(), ["Damaged Some(ShortLog)"; 2]),
-            (Reading::Read(Content { has_weights: true, ..short.clone() }), three(), ["stops", "ShortLog"]),
+            (Reading::Read(short.clone()), Settings { has_weights: true, ..three() }, ["stops", "ShortLog"]),
             (Reading::Read(digest.clone()), three(), ["zke.acceptWrongDigest", "Damaged Some(WrongDigest)"]),
             (Reading::Read(digest), consents, ["Intact None"; 2]),
             (Reading::Read(Content { wrong_digest: found, ..short }), consents, ["ShortLog"; 2]),

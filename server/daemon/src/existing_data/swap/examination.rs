@@ -10,7 +10,8 @@ use zke_tree::State;
 use zke_zookeeper_files::Place;
 
 use super::files::{Files, expect_free};
-use super::{place, reading};
+use super::place;
+use super::reading::{self, Found};
 use crate::config::{Config, Ensemble, Role};
 use crate::existing_data::chart_volume;
 use crate::existing_data::neighbours::Neighbours;
@@ -59,9 +60,10 @@ pub(super) async fn examine(
     let (owned, export) = (Arc::clone(files), swap.last_export());
     let reading = tokio::task::spawn_blocking(move || reading::read(&owned, &volumes, export));
     let running = Neighbours::of(config).running_zookeeper().await;
-    let (reading, tree) = reading.await??;
+    let Found { reading, tree, has_weights } = reading.await??;
+    let settings = settings(config, swap, has_weights);
     let Verdict { examined, message } =
-        swap_verdict::judge(reading, &running, &settings(config, swap)).map_err(|why| anyhow!(why))?;
+        swap_verdict::judge(reading, &running, &settings).map_err(|why| anyhow!(why))?;
     tree.iter().try_for_each(|tree| expect_room(config, tree))?;
     let (nodes, zxid) = (tree.as_ref().map(State::node_count), tree.as_ref().map(State::last_zxid));
     let (zxid, directory) = (zxid.map(tracing::field::display), files.place.data_dir.display());
@@ -72,7 +74,7 @@ pub(super) async fn examine(
     Ok((examined, tree.filter(|_| examined.condition == Condition::Intact)))
 }
 
-fn settings(config: &Config, swap: &Swap) -> Settings {
+fn settings(config: &Config, swap: &Swap, stores_weights: bool) -> Settings {
     let security = &config.security;
     Settings {
         voters: Membership::of(config).listed().iter().filter(|server| server.votes).count(),
@@ -80,7 +82,7 @@ fn settings(config: &Config, swap: &Swap) -> Settings {
             if servers.iter().any(|server| server.id == *my_id && server.role == Role::Observer)),
         is_in_chart: config.is_in_chart,
         is_fenced: swap.is_fenced(),
-        has_weights: config.has_weights,
+        has_weights: config.has_weights || stores_weights,
         accepts_wrong_digest: config.accepts_wrong_digest,
         request_bytes_max: config.client_options.max_message_len as usize,
         serves_tls: security.tls.is_some(),

@@ -18,19 +18,32 @@ use crate::existing_data::{chart_volume, import};
 /// The size of a request `setData` without its path and its data.
 const SET_DATA_BYTES: usize = 20;
 
-/// Also returns the tree, if the files have no damage. `volumes` are searched for other files of ZooKeeper. `export` is
-/// the last zxid of an earlier hand-back. Fails only if the system cannot read the files.
-pub(super) fn read(files: &Files, volumes: &[PathBuf], export: Zxid) -> Result<(Reading, Option<State>)> {
-    if let Some(reading) = elsewhere(files, volumes) {
-        return Ok((reading, None));
-    }
-    restore(files, export).or_else(|error| match error.downcast_ref() {
-        Some(DirectoryError::Io { .. }) => Err(error.context(owner_advice(&files.place))),
-        _ => Ok((
-            Reading::Unusable { why: format!("{error:#}"), position: files.position().ok().flatten() },
-            None,
-        )),
-    })
+pub(super) struct Found {
+    pub reading: Reading,
+    /// Only if the files have no damage.
+    pub tree: Option<State>,
+    /// Whether `/zookeeper/config` has groups or weights. A damaged copy may be the only one that shows them.
+    pub has_weights: bool,
+}
+
+/// `volumes` are searched for other files of ZooKeeper. `export` is the last zxid of an earlier hand-back. Fails only if
+/// the system cannot read the files.
+pub(super) fn read(files: &Files, volumes: &[PathBuf], export: Zxid) -> Result<Found> {
+    let mut has_weights = false;
+    let restored = match elsewhere(files, volumes) {
+        Some(reading) => Ok((reading, None)),
+        None => restore(files, export, &mut has_weights),
+    };
+    let (reading, tree) = match restored {
+        Ok(found) => found,
+        Err(error) if matches!(error.downcast_ref(), Some(DirectoryError::Io { .. })) => {
+            return Err(error.context(owner_advice(&files.place)));
+        }
+        Err(error) => {
+            (Reading::Unusable { why: format!("{error:#}"), position: files.position().ok().flatten() }, None)
+        }
+    };
+    Ok(Found { reading, tree, has_weights })
 }
 
 /// Reports files in another folder that may be the real ones: they are newer, or the expected folder has no log.
@@ -63,10 +76,14 @@ fn elsewhere(files: &Files, volumes: &[PathBuf]) -> Option<Reading> {
     None
 }
 
-fn restore(files: &Files, export: Zxid) -> Result<(Reading, Option<State>)> {
+fn restore(files: &Files, export: Zxid, has_weights: &mut bool) -> Result<(Reading, Option<State>)> {
     let Some(directory) = files.directory()? else { return Ok((Reading::Nothing, None)) };
     // No finding may be forgotten.
     let Restored { tree, zxid, epoch: _, passed_over, loss, short_log } = directory.restore(&mut |_| {})?;
+    let servers =
+        tree.nodes().find(|(path, _)| *path == CONFIG_PATH).and_then(|(_, node)| node.data.as_deref());
+    let servers = String::from_utf8_lossy(servers.unwrap_or_default());
+    *has_weights = lists_weights(&servers);
     if let Some(position) = directory.position_without_log() {
         let position = OldPosition { epoch: position.epoch, zxid: position.zxid };
         let is_unused = passed_over.is_empty() && position.zxid as u32 == 0 && is_unused(&tree);
@@ -78,9 +95,6 @@ fn restore(files: &Files, export: Zxid) -> Result<(Reading, Option<State>)> {
     for damage in passed_over {
         tracing::warn!(target: SWAP_LOG, "used an older snapshot and the log after it, because a newer one is damaged: {damage}");
     }
-    let servers =
-        tree.nodes().find(|(path, _)| *path == CONFIG_PATH).and_then(|(_, node)| node.data.as_deref());
-    let servers = String::from_utf8_lossy(servers.unwrap_or_default());
     // Each list is read only once, because many nodes may share a long one.
     let mut seen = BTreeSet::new();
     let lists = tree
@@ -96,7 +110,6 @@ fn restore(files: &Files, export: Zxid) -> Result<(Reading, Option<State>)> {
         accepted_epoch: directory.accepted_epoch().try_into().unwrap_or_default(),
         has_voted: directory.has_voted().filter(|has_voted| *has_voted || zxid != export.0),
         voters: servers.matches(":participant").count() as u32,
-        has_weights: lists_weights(&servers),
         short_log: short_log.map(|finding| finding.to_string()),
         wrong_digest: loss.map(|loss| loss.damage.to_string()),
         has_sasl_acl: schemes.contains("sasl"),

@@ -152,6 +152,8 @@ fn outdated_logs_do_not_count_and_with_weights_every_participant_is_needed() {
     // The present logs are on another disk, which the settings of zkd do not name.
     for server in members.iter_mut() {
         server.kill().unwrap();
+        // Users remove the keys that zkd does not support.
+        server.edit(|text| text.replace(weights, "")).unwrap();
         let present = server.data().join("present").join(FOLDER);
         fs::create_dir_all(&present).unwrap();
         for (path, _) in files(server).into_iter().filter(|(path, _)| text(path).contains("/log.")) {
