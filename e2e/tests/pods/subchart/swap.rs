@@ -130,11 +130,12 @@ fn old_values(old: &OldChart, servers: usize) -> Value {
     })
 }
 
-/// Replaces the placeholders of the page.
+/// Replaces the placeholders of the page, and accepts a status that is still degraded.
 fn for_local_cluster(text: &str) -> String {
     text.replace("registry.example.com", "ghcr.io")
         .replace("REVISION", "1")
         .replace("zke hand-back", "zke hand-back --yes")
+        .replace("zke status", "zke status || test $? = 6")
 }
 
 /// Runs the commands of a section of the page, and returns their output.
@@ -214,7 +215,11 @@ impl<'a> Release<'a> {
     }
 
     fn expect_zkd(&mut self, step: &str) -> Result<()> {
-        self.expect_program("zkd", step)
+        self.expect_program("zkd", step)?;
+        // A majority begins to serve, and a late member gets its vote some seconds later.
+        wait_for(&format!("a healthy ensemble after {step}"), READY_LIMIT, || {
+            self.tenant.run("zke status").map(|_| Some(()))
+        })
     }
 
     /// A pod of ZooKeeper is ready before it has joined its ensemble, so this asks each server for its role.
