@@ -2,6 +2,7 @@
 
 mod manual;
 mod numbers;
+mod records;
 mod swap;
 
 use std::fs;
