@@ -3,6 +3,7 @@
 pub mod client_pods;
 pub mod cluster;
 mod credential_plugin;
+mod deployment;
 mod inquiry;
 pub mod login;
 pub mod member;
@@ -26,6 +27,7 @@ use zke_config::{ADMIN_SOCKET, Layout};
 use crate::exit::{Exit, sentence};
 use crate::output;
 use cluster::{Cluster, Managed};
+pub use deployment::Deployment;
 use login::Login;
 use member::{Member, Route};
 use unmanaged::Unmanaged;
@@ -74,10 +76,7 @@ pub struct ConnectOptions {
 /// The ensemble and the members that the arguments select.
 pub struct Target<'a> {
     pub place: &'a ConnectOptions,
-    /// The ZkEnsemble; `None` without the operator.
-    pub managed: Option<Managed>,
-    /// The StatefulSet, in Kubernetes without the operator.
-    pub unmanaged: Option<Unmanaged>,
+    pub deployment: Deployment,
     pub members: Vec<Member>,
 }
 
@@ -125,7 +124,9 @@ impl ConnectOptions {
 
     pub async fn find(&self, name: Option<&str>) -> Result<Target<'_>> {
         let target = self.find_to_repair(name).await?;
-        target.unmanaged.iter().try_for_each(Unmanaged::expect_running)?;
+        if let Deployment::Chart(ensemble) = &target.deployment {
+            ensemble.expect_running()?;
+        }
         Ok(target)
     }
 
@@ -144,25 +145,28 @@ impl ConnectOptions {
         let member = |name, route| Member { name, route, request_timeout: self.request_timeout };
         if self.is_kubernetes() {
             let cluster = Cluster::connect(self).await?;
-            let (managed, unmanaged) = match cluster.find(name).await {
-                Ok(managed) => (Some(managed), None),
-                Err(error) => (None, Some(Unmanaged::find(cluster.clone(), name, error).await?)),
+            let (deployment, members) = match cluster.find(name).await {
+                Ok(managed) => {
+                    let route = || Route::Pod(cluster.clone(), SECURE_CLIENT_PORT);
+                    let members =
+                        managed.status.members.iter().map(|pod| member(pod.name.clone(), route())).collect();
+                    (Deployment::Operator(Box::new(managed)), members)
+                }
+                Err(error) => {
+                    let ensemble = Unmanaged::find(cluster.clone(), name, error).await?;
+                    if ensemble.replicas() == 0 {
+                        ensemble.expect_running()?;
+                    }
+                    let secure_port = ensemble.secure_port().unwrap_or(SECURE_CLIENT_PORT);
+                    let route = |name: &str| match ensemble.zookeepers().find(|pod| pod.name == name) {
+                        Some(pod) => Route::ZooKeeperPod(cluster.clone(), pod),
+                        None => Route::Pod(cluster.clone(), secure_port),
+                    };
+                    let members = ensemble.pods().map(|pod| member(pod.clone(), route(&pod))).collect();
+                    (Deployment::Chart(Box::new(ensemble)), members)
+                }
             };
-            unmanaged.iter().filter(|it| it.replicas() == 0).try_for_each(Unmanaged::expect_running)?;
-            let secure_port =
-                unmanaged.as_ref().and_then(Unmanaged::secure_port).unwrap_or(SECURE_CLIENT_PORT);
-            let pods = managed.iter().flat_map(|it| &it.status.members).map(|pod| pod.name.clone());
-            let pods = pods.chain(unmanaged.iter().flat_map(Unmanaged::pods));
-            let route = |name: &str| match unmanaged
-                .iter()
-                .flat_map(Unmanaged::zookeepers)
-                .find(|pod| pod.name == name)
-            {
-                Some(pod) => Route::ZooKeeperPod(cluster.clone(), pod),
-                None => Route::Pod(cluster.clone(), secure_port),
-            };
-            let members = pods.map(|pod| member(pod.clone(), route(&pod))).collect();
-            return Ok(Target { place: self, managed, unmanaged, members });
+            return Ok(Target { place: self, deployment, members });
         }
         let kubeconfig = self.kubeconfig.as_ref().map(|_| "--kubeconfig");
         if let Some(name) = name.or(self.namespace.as_deref()).or(self.context.as_deref()).or(kubeconfig) {
@@ -176,18 +180,11 @@ impl ConnectOptions {
             .iter()
             .map(|dir| member(dir.display().to_string(), Route::Socket(self.socket(dir))));
         let remote = self.hosts.iter().map(|host| member(host.clone(), Route::Host(tls.clone())));
-        Ok(Target { place: self, managed: None, unmanaged: None, members: local.chain(remote).collect() })
+        Ok(Target { place: self, deployment: Deployment::Machines, members: local.chain(remote).collect() })
     }
 }
 
 impl Target<'_> {
-    /// Refuses a command that needs the operator in Kubernetes, if the ensemble runs without it.
-    pub fn refuse_unmanaged(&self, advice: &str) -> Result<()> {
-        let Some(Unmanaged { name, .. }) = &self.unmanaged else { return Ok(()) };
-        Err(Exit::Usage
-            .because(format!("this command needs the operator, and {name} runs without it: {advice}")))
-    }
-
     /// Queries the state of all members at once. A member that is named twice appears once, with its admin socket.
     pub async fn survey(&self) -> Vec<(&Member, Result<Summary>)> {
         let mut answers =

@@ -18,8 +18,8 @@ use super::destination::Destination;
 use crate::backups::blocking;
 use crate::exit::Exit;
 use crate::output;
-use crate::reach::ConnectOptions;
 use crate::reach::cluster::{Cluster, Managed};
+use crate::reach::{ConnectOptions, Deployment};
 
 /// The time between two lines of progress, without a terminal.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ impl ArchivedLog {
                 return Err(Exit::Usage
                     .because("outside Kubernetes, name the directory or URL of the backups with --backup"));
             }
-            let Some(managed) = place.find(None).await?.managed else {
+            let Deployment::Operator(managed) = place.find(None).await?.deployment else {
                 return Err(Exit::Usage
                     .because("only the operator archives the log, and this ensemble runs without it"));
             };

@@ -57,13 +57,14 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
             "the console answers only on its own machine: run ssh -L {port}:localhost:{port} {host}, and open {}", url(port)
         )));
     };
-    if target.managed.as_ref().is_some_and(|managed| managed.object["spec"]["server"]["console"] == "Off") {
+    if target.deployment.managed().is_some_and(|managed| managed.object["spec"]["server"]["console"] == "Off")
+    {
         return Err(Exit::Conflict.because("the console is off: set spec.server.console to Read"));
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, asked.port.unwrap_or(0))).await;
     let listener = listener.context("cannot listen: choose another --port")?;
     let (port, login) = (listener.local_addr()?.port(), &target.place.login);
-    let user = login.user(target.managed.as_ref()).await;
+    let user = login.user(target.deployment.managed()).await;
     let user = user.inspect_err(|error| output::warn(&format!("log in on the page: {}", sentence(error))));
     let scheme = if login.sasl { "sasl" } else { "digest" };
     let link = user.ok().flatten().map(|(name, password)| LoginLink::new(port, scheme, &name, &password));

@@ -22,9 +22,9 @@ use super::status;
 use crate::common_args::EnsembleName;
 use crate::exit::sentence;
 use crate::output::{self, Format, counted};
-use crate::reach::Target;
 use crate::reach::cluster::Managed;
 use crate::reach::member::{Member, Route};
+use crate::reach::{Deployment, Target};
 
 #[derive(Args)]
 pub struct Report {
@@ -49,7 +49,7 @@ pub async fn run(target: &Target<'_>, asked: &Report, format: Format) -> Result<
     let (mut bundle, bar) = (Bundle::default(), output::progress("collecting", Some(target.members.len())));
     bundle.add("version.txt", Ok(format!("zke {}\n", env!("CARGO_PKG_VERSION"))));
     bundle.add("status.yaml", Format::Yaml.render(&status::collect(target).await, String::new));
-    if let Some(managed) = &target.managed {
+    if let Deployment::Operator(managed) = &target.deployment {
         bundle.add_objects(managed).await;
     }
     for member in &target.members {

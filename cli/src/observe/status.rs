@@ -19,7 +19,7 @@ use zke_api::{MemberRole, MemberState, RecoveryPoint, RecoveryState, ZkEnsembleS
 use crate::exit::{Exit, sentence};
 use crate::output::{Format, age};
 use crate::reach::cluster::is_observed;
-use crate::reach::{Target, leads};
+use crate::reach::{Deployment, Target, leads};
 use overview::{Health, Operator, Overview, Row, State};
 
 const LAGS: &str = "it is behind the leader: if this lasts, check its disk and its network";
@@ -44,13 +44,17 @@ pub async fn run(target: &Target<'_>, format: Format) -> Result<()> {
 pub async fn collect(target: &Target<'_>) -> Overview {
     let answers: Vec<_> =
         target.survey().await.into_iter().map(|(member, answer)| (member.name.clone(), answer)).collect();
-    let managed = target.managed.as_ref();
-    let name = managed.map(|one| format!("{}/{}", one.cluster.namespace, one.name));
-    let name = name.or_else(|| target.unmanaged.as_ref().map(|one| one.full_name()));
-    let reported =
-        managed.map(|one| KubernetesStatus { status: &one.status, is_current: is_observed(&one.object) });
+    let (name, reported) = match &target.deployment {
+        Deployment::Operator(managed) => {
+            let reported =
+                KubernetesStatus { status: &managed.status, is_current: is_observed(&managed.object) };
+            (Some(managed.full_name()), Some(reported))
+        }
+        Deployment::Chart(ensemble) => (Some(ensemble.full_name()), None),
+        Deployment::Machines => (None, None),
+    };
     let mut overview = compose(name, &answers, reported, Timestamp::now());
-    if let Some(ensemble) = &target.unmanaged {
+    if let Deployment::Chart(ensemble) = &target.deployment {
         overview.rolled_back = ensemble.is_rolled_back();
         overview.note = rollout::advice(&ensemble.set, ensemble.first_seen.as_deref().unwrap_or_default());
         match &ensemble.first_seen {

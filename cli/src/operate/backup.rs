@@ -21,7 +21,7 @@ use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::cluster::{Cluster, Managed};
-use crate::reach::{ConnectOptions, Target};
+use crate::reach::{ConnectOptions, Deployment, Target};
 
 #[derive(Args)]
 pub struct Backup {
@@ -55,35 +55,39 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             .because("the options for a bucket need --to s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"));
     }
     ignored::warn_of_common(target.place, service.as_slice());
-    if let Some(ensemble) = &target.unmanaged {
-        let to =
-            location.ok_or_else(|| Exit::Usage.because("name a PersistentVolumeClaim or a URL with --to"))?;
-        let destination = asked.bucket.destination(&to)?;
-        expect_secrets(target, asked, service, &ensemble.cluster, &destination).await?;
-        let destination = serde_json::from_value(destination)?;
-        let report =
-            by_pod::run(target, ensemble, &destination, &[&format!("--name={}", name(&ensemble.name))])
-                .await?;
-        return show(&report, &destination.address(), format);
-    }
-    let Some(managed) = &target.managed else {
-        let socket = target.place.socket(data_dir(target.place)?);
-        let Some((to, Address::Direct(location))) = asked.to.as_ref().zip(location) else {
-            return Err(Exit::Usage.because("name the directory or the URL for the archive with --to"));
-        };
-        let environment = asked.bucket.environment(target.place, &location).await?;
-        let report = zkd("backup", |zkd| {
-            zkd.args(["--to", to, "--name", &name("backup"), "--socket"]).arg(socket).envs(environment)
-        })?;
-        if let Some(artifact) = report.artifact.as_ref().filter(|artifact| !is_encrypted(&artifact.path)) {
-            let folder = location.join(&artifact.ensemble_id);
-            warn_of_encrypted(
-                target.place,
-                Destination { address: Address::Direct(folder), bucket: asked.bucket.clone() },
-            )
-            .await;
+    let managed = match &target.deployment {
+        Deployment::Operator(managed) => managed,
+        Deployment::Chart(ensemble) => {
+            let to = location
+                .ok_or_else(|| Exit::Usage.because("name a PersistentVolumeClaim or a URL with --to"))?;
+            let destination = asked.bucket.destination(&to)?;
+            expect_secrets(target, asked, service, &ensemble.cluster, &destination).await?;
+            let destination = serde_json::from_value(destination)?;
+            let report =
+                by_pod::run(target, ensemble, &destination, &[&format!("--name={}", name(&ensemble.name))])
+                    .await?;
+            return show(&report, &destination.address(), format);
         }
-        return show(&report, to, format);
+        Deployment::Machines => {
+            let socket = target.place.socket(data_dir(target.place)?);
+            let Some((to, Address::Direct(location))) = asked.to.as_ref().zip(location) else {
+                return Err(Exit::Usage.because("name the directory or the URL for the archive with --to"));
+            };
+            let environment = asked.bucket.environment(target.place, &location).await?;
+            let report = zkd("backup", |zkd| {
+                zkd.args(["--to", to, "--name", &name("backup"), "--socket"]).arg(socket).envs(environment)
+            })?;
+            if let Some(artifact) = report.artifact.as_ref().filter(|artifact| !is_encrypted(&artifact.path))
+            {
+                let folder = location.join(&artifact.ensemble_id);
+                warn_of_encrypted(
+                    target.place,
+                    Destination { address: Address::Direct(folder), bucket: asked.bucket.clone() },
+                )
+                .await;
+            }
+            return show(&report, to, format);
+        }
     };
     let destination = match &location {
         Some(location) => asked.bucket.destination(location)?,

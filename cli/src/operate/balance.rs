@@ -19,8 +19,8 @@ use super::{until, waiting_for_operator, withdrawing};
 use crate::common_args::{EnsembleName, duration};
 use crate::exit::Exit;
 use crate::output::{self, Format, PLAIN, cell, counted, paragraphs, table};
-use crate::reach::Target;
 use crate::reach::member::{Member, needs_socket};
+use crate::reach::{Deployment, Target};
 
 /// Time limit for the operator to forward a request. It needs a second, unless it is restarting.
 const OPERATOR_LIMIT: Duration = Duration::from_secs(90);
@@ -51,9 +51,12 @@ pub async fn run(target: &Target<'_>, asked: &Balance, format: Format) -> Result
     let share = share(&before);
     let (mut closed, mut after) = (0, Counts::new());
     if !asked.dry_run {
-        closed =
-            withdrawing(target.managed.as_ref(), CloseConnections::ANNOTATION, asked.even(target, &before))
-                .await?;
+        closed = withdrawing(
+            target.deployment.managed(),
+            CloseConnections::ANNOTATION,
+            asked.even(target, &before),
+        )
+        .await?;
         after = counts(&serving(target).await?);
     }
     let left = excess(if asked.dry_run { &before } else { &after }, share);
@@ -93,7 +96,7 @@ impl Balance {
             else {
                 break;
             };
-            if closed > 0 && target.managed.is_none() && !member.has_socket() {
+            if closed > 0 && target.deployment.managed().is_none() && !member.has_socket() {
                 bar.suspend(|| {
                     output::note(&format!("warning: to continue, {}", needs_socket(&summary.name)))
                 });
@@ -121,10 +124,14 @@ async fn close(
     bar: &ProgressBar,
 ) -> Result<u64> {
     let ticket = before.close_ticket;
-    target.refuse_unmanaged("restart some of the clients")?;
-    let Some(managed) = &target.managed else {
-        let request = CloseConnectionsRequest { expect_ticket: ticket, count };
-        return Ok(member.admin(async |admin| admin.close_connections(request).await).await?.closed.into());
+    let managed = match &target.deployment {
+        Deployment::Operator(managed) => managed,
+        Deployment::Chart(ensemble) => return Err(ensemble.needs_operator("restart some of the clients")),
+        Deployment::Machines => {
+            let request = CloseConnectionsRequest { expect_ticket: ticket, count };
+            let answer = member.admin(async |admin| admin.close_connections(request).await).await?;
+            return Ok(answer.closed.into());
+        }
     };
     let request = CloseConnections { pod: before.name.clone(), count, ticket };
     managed.annotate(CloseConnections::ANNOTATION, Some(&request.to_string())).await?;
@@ -141,10 +148,9 @@ async fn serving<'a>(target: &'a Target<'_>) -> Result<Vec<(&'a Member, Summary)
     let serves = |name: &String| members.iter().any(|(_, one)| one.name == *name && one.serving);
     let peers = members.iter().flat_map(|(_, summary)| &summary.peers);
     if let Some(missing) = peers.map(|peer| &peer.name).find(|name| !serves(name)) {
-        let advice = if target.managed.is_some() {
-            "see zke status"
-        } else {
-            "start it, and name all servers with --hosts"
+        let advice = match target.deployment {
+            Deployment::Operator(_) => "see zke status",
+            Deployment::Chart(_) | Deployment::Machines => "start it, and name all servers with --hosts",
         };
         return Err(Exit::Degraded.because(format!("cannot balance without {missing}: {advice}")));
     }

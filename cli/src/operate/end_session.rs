@@ -17,11 +17,11 @@ use crate::common_args::{duration, session_id};
 use crate::exit::Exit;
 use crate::observe::session_details;
 use crate::output::{self, Format, counted};
-use crate::reach::Target;
 use crate::reach::cluster::Managed;
 use crate::reach::member::Member;
 use crate::reach::session::{Session, refused};
 use crate::reach::unmanaged::Unmanaged;
+use crate::reach::{Deployment, Target};
 
 const CAUTION: &str = "Ending the session deletes these nodes, so another client can take its locks at once.\n\
     The holder may learn of it late, and act as if it still had them. If that can do harm, stop the holder first.";
@@ -99,13 +99,13 @@ impl EndSession {
         let answer = target
             .ask_as_super_user::<Option<SessionDetails>>(member, InsightQuery::Session(self.session))
             .await?;
-        match (answer, &target.managed, &target.unmanaged) {
-            (None, Some(managed), _) => {
+        match (answer, &target.deployment) {
+            (None, Deployment::Operator(managed)) => {
                 let work = self.by_operator(target, managed, member);
                 withdrawing(Some(managed), request::EndSession::ANNOTATION, work).await
             }
-            (None, _, Some(ensemble)) => by_pod(ensemble, member, &handle).await,
-            _ => self.as_super_user(target, member).await,
+            (None, Deployment::Chart(ensemble)) => by_pod(ensemble, member, &handle).await,
+            (None, Deployment::Machines) | (Some(_), _) => self.as_super_user(target, member).await,
         }
     }
 

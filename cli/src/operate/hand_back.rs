@@ -10,7 +10,7 @@ use crate::common_args::EnsembleName;
 use crate::exit::{Exit, sentence};
 use crate::output::{self, Format};
 use crate::reach::unmanaged::{Unmanaged, named};
-use crate::reach::{ConnectOptions, Target};
+use crate::reach::{ConnectOptions, Deployment, Target};
 
 #[derive(Args)]
 pub struct HandBack {
@@ -36,12 +36,16 @@ pub async fn find<'a>(place: &'a ConnectOptions, asked: &HandBack) -> Result<Tar
 }
 
 pub async fn run(target: &Target<'_>, asked: &HandBack, format: Format) -> Result<()> {
-    if target.managed.is_some() {
-        return Err(Exit::Usage.because(
-            "a ZkEnsemble does not share its volumes with ZooKeeper: see docs/tasks/migrate-kubernetes.md for its way back",
-        ));
-    }
-    let effects = at_a_member(target, "--dry-run", "checking the members").await?.message;
+    let ensemble = match &target.deployment {
+        Deployment::Operator(_) => {
+            return Err(Exit::Usage.because(
+                "a ZkEnsemble does not share its volumes with ZooKeeper: see docs/tasks/migrate-kubernetes.md for its way back",
+            ));
+        }
+        Deployment::Chart(ensemble) => Some(ensemble.as_ref()),
+        Deployment::Machines => None,
+    };
+    let effects = at_a_member(target.place, ensemble, "--dry-run", "checking the members").await?.message;
     if asked.dry_run {
         return done(format, json!({"finished": false}), &format!("{effects}\nNothing was changed."));
     }
@@ -49,8 +53,8 @@ pub async fn run(target: &Target<'_>, asked: &HandBack, format: Format) -> Resul
     if !asked.yes {
         confirm("Hand the data back?")?;
     }
-    let report = at_a_member(target, "--yes", "handing the data back").await?;
-    let next = target.unmanaged.as_ref().map(next_steps).unwrap_or_default();
+    let report = at_a_member(target.place, ensemble, "--yes", "handing the data back").await?;
+    let next = ensemble.map(next_steps).unwrap_or_default();
     done(format, json!({"finished": true}), &(report.message + &next))
 }
 
@@ -64,9 +68,14 @@ fn next_steps(Unmanaged { cluster, name, .. }: &Unmanaged) -> String {
     )
 }
 
-async fn at_a_member(target: &Target<'_>, option: &str, doing: &str) -> Result<Report> {
-    let Some(ensemble) = &target.unmanaged else {
-        let socket = target.place.socket(data_dir(target.place)?);
+async fn at_a_member(
+    place: &ConnectOptions,
+    ensemble: Option<&Unmanaged>,
+    option: &str,
+    doing: &str,
+) -> Result<Report> {
+    let Some(ensemble) = ensemble else {
+        let socket = place.socket(data_dir(place)?);
         return zkd("hand-back", |zkd| zkd.args([option, "--socket"]).arg(socket));
     };
     let mut running = ensemble.volumes().await?;

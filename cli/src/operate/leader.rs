@@ -16,7 +16,7 @@ use crate::exit::Exit;
 use crate::output::{self, Format};
 use crate::reach::cluster::Managed;
 use crate::reach::member::needs_socket;
-use crate::reach::{Target, leads};
+use crate::reach::{Deployment, Target, leads};
 
 #[derive(Args)]
 pub struct Move {
@@ -31,12 +31,15 @@ pub struct Move {
 }
 
 pub async fn run(target: &Target<'_>, asked: &Move, format: Format) -> Result<()> {
-    target.refuse_unmanaged("delete the pod of the leader, which first hands its role to another member")?;
-    let (from, to) = match &target.managed {
-        Some(managed) => {
+    let (from, to) = match &target.deployment {
+        Deployment::Operator(managed) => {
             withdrawing(Some(managed), MoveLeader::ANNOTATION, asked.by_operator(managed)).await?
         }
-        None => asked.by_socket(target).await?,
+        Deployment::Chart(ensemble) => {
+            let advice = "delete the pod of the leader, which first hands its role to another member";
+            return Err(ensemble.needs_operator(advice));
+        }
+        Deployment::Machines => asked.by_socket(target).await?,
     };
     let message = if from == to {
         format!("{to} is already the leader")

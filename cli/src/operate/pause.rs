@@ -9,8 +9,8 @@ use zke_api::condition::READY;
 use super::{Change, readiness};
 use crate::exit::Exit;
 use crate::output::{self, Format};
-use crate::reach::ConnectOptions;
 use crate::reach::cluster::{condition, is_observed};
+use crate::reach::{ConnectOptions, Deployment};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DesiredState {
@@ -21,11 +21,18 @@ pub enum DesiredState {
 
 pub async fn run(place: &ConnectOptions, asked: &Change, wanted: DesiredState, format: Format) -> Result<()> {
     let target = place.find(asked.named.name.as_deref()).await?;
-    target.refuse_unmanaged("set replicaCount to 0 to stop the members, and back to start them")?;
-    let Some(managed) = target.managed else {
-        return Err(Exit::Usage.because(
-            "this command is for the operator in Kubernetes. Elsewhere, stop and start the servers with your service manager",
-        ));
+    let managed = match target.deployment {
+        Deployment::Operator(managed) => managed,
+        Deployment::Chart(ensemble) => {
+            return Err(
+                ensemble.needs_operator("set replicaCount to 0 to stop the members, and back to start them")
+            );
+        }
+        Deployment::Machines => {
+            return Err(Exit::Usage.because(
+                "this command is for the operator in Kubernetes. Elsewhere, stop and start the servers with your service manager",
+            ));
+        }
     };
     if wanted == DesiredState::Hibernated && managed.object["spec"]["suspend"] == true {
         managed.expect_running()?;

@@ -14,8 +14,8 @@ use super::{done, zkd};
 use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{Format, PLAIN, paragraphs, table};
-use crate::reach::Target;
 use crate::reach::cluster::Managed;
+use crate::reach::{Deployment, Target};
 
 const WARNING: &str = "Nothing was changed. A recovery ends all sessions, and loses the writes that only the lost members had.\n\
     Recover only if those members cannot come back. You must restart all applications afterwards.\n";
@@ -36,12 +36,12 @@ pub struct Recover {
 }
 
 pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result<()> {
-    if asked.accept_data_loss && target.unmanaged.is_none() {
+    if asked.accept_data_loss && !matches!(target.deployment, Deployment::Chart(_)) {
         return Err(Exit::Usage.because("--accept-data-loss is for the chart without the operator: --dry-run prints the step for this ensemble"));
     }
     let answers = target.survey().await;
-    let is_available = match &target.managed {
-        Some(managed) if answers.iter().all(|(_, answer)| answer.is_err()) => {
+    let is_available = match &target.deployment {
+        Deployment::Operator(managed) if answers.iter().all(|(_, answer)| answer.is_err()) => {
             condition::is_true(&managed.status.conditions, condition::AVAILABLE)
         }
         _ => answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|summary| summary.serving)),
@@ -53,11 +53,10 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
             "No recovery is needed: the ensemble has a majority and serves clients.",
         );
     }
-    if let Some(ensemble) = &target.unmanaged {
-        return by_pod::run(target, ensemble, asked, format).await;
-    }
-    if let Some(managed) = &target.managed {
-        return by_operator(managed, format);
+    match &target.deployment {
+        Deployment::Operator(managed) => return by_operator(managed, format),
+        Deployment::Chart(ensemble) => return by_pod::run(target, ensemble, asked, format).await,
+        Deployment::Machines => {}
     }
     let mut findings = Vec::new();
     for (number, (member, answer)) in answers.iter().enumerate() {

@@ -16,13 +16,15 @@ use super::{Wait, data_dir, done, readiness, until, waiting_for_operator};
 use crate::exit::Exit;
 use crate::output::{self, Format, counted};
 use crate::reach::cluster::{Managed, condition};
-use crate::reach::{Target, leads};
+use crate::reach::{Deployment, Target, leads};
 
 pub async fn run(target: &Target<'_>, wait: &Wait, format: Format) -> Result<()> {
-    target.refuse_unmanaged("use kubectl rollout restart on its StatefulSet")?;
-    match &target.managed {
-        Some(managed) => pods(managed, wait, format).await,
-        None => processes(target, wait, format).await,
+    match &target.deployment {
+        Deployment::Operator(managed) => pods(managed, wait, format).await,
+        Deployment::Chart(ensemble) => {
+            Err(ensemble.needs_operator("use kubectl rollout restart on its StatefulSet"))
+        }
+        Deployment::Machines => processes(target, wait, format).await,
     }
 }
 

@@ -50,8 +50,7 @@ pub async fn addresses_of(target: &Target<'_>, name: &str) -> Vec<String> {
 
 /// Leaves out the pods whose address may belong to others: those that have ended, and those in the network of their node.
 async fn search(target: &Target<'_>, fields: &str) -> Vec<Pod> {
-    let managed = target.managed.as_ref().map(|one| &one.cluster);
-    let Some(cluster) = managed.or(target.unmanaged.as_ref().map(|one| &one.cluster)) else {
+    let Some(cluster) = target.deployment.cluster() else {
         return Vec::new();
     };
     let fields = format!("{fields},status.phase!=Succeeded,status.phase!=Failed");

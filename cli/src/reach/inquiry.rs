@@ -7,7 +7,7 @@ use zke_wire::{Request, Response};
 
 use super::member::{Member, has_insight};
 use super::session::Session;
-use super::{Target, words};
+use super::{Deployment, Target, words};
 use crate::exit::sentence;
 use crate::output;
 
@@ -40,10 +40,10 @@ impl Target<'_> {
 
     /// Completes the sentence "To see users, …". `members` names those that hide them.
     pub fn how_to_see_all(&self, members: &str) -> String {
-        match (&self.managed, &self.unmanaged) {
-            (Some(_), _) => "add --super".to_owned(),
-            (_, Some(_)) => "log in as the super user".to_owned(),
-            _ => format!(
+        match self.deployment {
+            Deployment::Operator(_) => "add --super".to_owned(),
+            Deployment::Chart(_) => "log in as the super user".to_owned(),
+            Deployment::Machines => format!(
                 "log in as the super user, or repeat this command on {members}, with the --data-dir there"
             ),
         }

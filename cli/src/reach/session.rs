@@ -51,7 +51,7 @@ impl Session {
 
     /// Like [`Self::open`], for some of the members.
     pub async fn open_at(target: &Target<'_>, members: impl IntoIterator<Item = &Member>) -> Result<Self> {
-        let (login, managed) = (&target.place.login, target.managed.as_ref());
+        let (login, managed) = (&target.place.login, target.deployment.managed());
         let (tls, user) = (login.tls(managed).await?, login.user(managed).await?);
         let mut session = Err(no_members());
         for member in members {

@@ -62,6 +62,12 @@ impl Unmanaged {
         self.set["spec"]["template"]["metadata"]["labels"][WITHOUT_OPERATOR_LABEL].is_null()
     }
 
+    /// Returns the error for a command that needs the operator.
+    pub fn needs_operator(&self, advice: &str) -> Error {
+        Exit::Usage
+            .because(format!("this command needs the operator, and {} runs without it: {advice}", self.name))
+    }
+
     pub fn expect_running(&self) -> Result<()> {
         let cause = match self.stopped_for() {
             _ if self.set["spec"]["replicas"] != 0 => return Ok(()),

@@ -29,7 +29,7 @@ struct Source {
 impl Source {
     async fn of(target: &Target<'_>, ensemble: &Unmanaged, asked: &Restore) -> Result<Self> {
         if asked.until.is_some() {
-            target.refuse_unmanaged("remove --until, and name a backup or use --latest")?;
+            return Err(ensemble.needs_operator("remove --until, and name a backup or use --latest"));
         }
         if !is_archive(asked.backup()) {
             return Err(Exit::Usage.because(format!(

@@ -13,18 +13,19 @@ use crate::exit::Exit;
 use crate::operate::backup::warn_of_less_protection;
 use crate::operate::{done, stored};
 use crate::output::{self, Format};
-use crate::reach::Target;
 use crate::reach::cluster::Cluster;
+use crate::reach::{Deployment, Target};
 
 pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result<()> {
-    if let Some(ensemble) = &target.unmanaged {
-        return by_pod::in_place(target, ensemble, asked, format).await;
-    }
-    let managed = target.managed.as_ref().ok_or_else(|| {
-        Exit::Usage.because(
-            "--in-place needs the operator: use --path, or see docs/tasks/restore.md#without-the-operator",
-        )
-    })?;
+    let managed = match &target.deployment {
+        Deployment::Operator(managed) => managed,
+        Deployment::Chart(ensemble) => return by_pod::in_place(target, ensemble, asked, format).await,
+        Deployment::Machines => {
+            return Err(Exit::Usage.because(
+                "--in-place needs the operator: use --path, or see docs/tasks/restore.md#without-the-operator",
+            ));
+        }
+    };
     let origin = asked.origin(target.place, &managed.cluster).await?;
     let request = Request::new(managed, spec(asked, &origin)?)?;
     let owner = owner(&origin, &asked.compare_protection(target.place, &origin, managed).await?);

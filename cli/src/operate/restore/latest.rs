@@ -12,8 +12,8 @@ use crate::backups::destination::Destination;
 use crate::exit::Exit;
 use crate::operate::backup::usual_destination;
 use crate::output;
-use crate::reach::ConnectOptions;
 use crate::reach::cluster::Cluster;
+use crate::reach::{ConnectOptions, Deployment};
 
 /// Makes `asked` name one archive, with its checksum and the settings of its destination.
 pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {
@@ -89,7 +89,7 @@ async fn find(place: &ConnectOptions, asked: &Restore) -> Result<(Destination, O
         return Ok((Destination::named(address, &asked.bucket)?, own(name)));
     }
     if asked.new.to.is_none()
-        && let Some(ensemble) = place.find_to_repair(None).await?.unmanaged
+        && let Deployment::Chart(ensemble) = place.find_to_repair(None).await?.deployment
     {
         return Ok((Destination::named(&address.ok_or_else(unknown)?, &asked.bucket)?, own(&ensemble.name)));
     }

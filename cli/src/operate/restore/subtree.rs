@@ -10,29 +10,38 @@ use super::{Restore, by_pod};
 use crate::exit::{interruptible, sentence};
 use crate::operate::{data_dir, differing_paths, is_listed_path, stored};
 use crate::output::{self, Format, PLAIN, counted, paint};
-use crate::reach::Target;
-use crate::reach::cluster::Cluster;
+use crate::reach::cluster::{Cluster, Managed};
+use crate::reach::{Deployment, Target};
 
 pub async fn run(target: &Target<'_>, asked: &Restore, path: &str, format: Format) -> Result<()> {
-    let Some(managed) = &target.managed else {
-        let token = fresh_name("restore");
-        let switches =
-            [asked.subtree.overwrite.then_some("--overwrite"), asked.dry_run.then_some("--dry-run")];
-        let options: Vec<_> = ["--path", path].into_iter().chain(switches.into_iter().flatten()).collect();
-        let report = match &target.unmanaged {
-            Some(ensemble) => json!(by_pod::subtree(target, ensemble, asked, &token, &options).await?),
-            None => {
-                let socket = target.place.socket(data_dir(target.place)?);
-                asked
-                    .by_zkd(target.place, |zkd| {
-                        zkd.args(options).args(["--token", &token, "--socket"]).arg(socket)
-                    })
-                    .await?
-                    .0
-            }
-        };
-        return print(&token, &subtree_of(report)?, asked, format);
+    let token = fresh_name("restore");
+    let switches = [asked.subtree.overwrite.then_some("--overwrite"), asked.dry_run.then_some("--dry-run")];
+    let options: Vec<_> = ["--path", path].into_iter().chain(switches.into_iter().flatten()).collect();
+    let report = match &target.deployment {
+        Deployment::Operator(managed) => return by_operator(target, managed, asked, path, format).await,
+        Deployment::Chart(ensemble) => {
+            json!(by_pod::subtree(target, ensemble, asked, &token, &options).await?)
+        }
+        Deployment::Machines => {
+            let socket = target.place.socket(data_dir(target.place)?);
+            asked
+                .by_zkd(target.place, |zkd| {
+                    zkd.args(options).args(["--token", &token, "--socket"]).arg(socket)
+                })
+                .await?
+                .0
+        }
     };
+    print(&token, &subtree_of(report)?, asked, format)
+}
+
+async fn by_operator(
+    target: &Target<'_>,
+    managed: &Managed,
+    asked: &Restore,
+    path: &str,
+    format: Format,
+) -> Result<()> {
     let origin = asked.origin(target.place, &managed.cluster).await?;
     let mut spec = asked.source(&origin)?;
     asked.compare_protection(target.place, &origin, managed).await?;

@@ -60,7 +60,7 @@ impl<'a> OldSet<'a> {
         timeout: Duration,
     ) -> Result<Option<Self>> {
         let Some(name) = &asked.statefulset else { return Ok(None) };
-        let managed = target.managed.as_ref().ok_or_else(|| {
+        let managed = target.deployment.managed().ok_or_else(|| {
             Exit::Usage.because("--statefulset needs a ZkEnsemble: use --stop, --start and --tail")
         })?;
         let set = managed.cluster.get::<StatefulSet>(name).await?;
