@@ -83,7 +83,10 @@ fn the_values_of_the_manual_cause_only_the_intended_warnings() -> Result<()> {
     let (mut unused, mut unexpected, mut count) = (BTreeSet::from_iter(INTENDED), Vec::new(), 0);
     for file in files.lines() {
         // The pages' own commands read the cluster, so they cause no warning about limits and the account.
-        let mode = format!("resourcesPreset=none,ensemble.dropIn={}", WITH_DROP_IN.contains(&file));
+        let mode = format!(
+            "resourcesPreset=none,serviceAccount.name=default,ensemble.dropIn={}",
+            WITH_DROP_IN.contains(&file)
+        );
         for own in flags(file, &fs::read_to_string(checkout.path(file))?, &known) {
             let all = Vec::from_iter(["--set", &mode].into_iter().chain(own.iter().map(String::as_str)));
             for warning in warnings(&render(&all).with_context(|| format!("{file}: {own:?}"))?)? {

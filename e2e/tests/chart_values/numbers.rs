@@ -4,7 +4,8 @@ use anyhow::{Result, ensure};
 
 use super::{render, warnings};
 
-const MODES: [&str; 2] = ["ensemble.dropIn=true,resourcesPreset=none", "ensemble.dropIn=false"];
+const MODES: [&str; 2] =
+    ["ensemble.dropIn=true,resourcesPreset=none,serviceAccount.name=default", "ensemble.dropIn=false"];
 
 #[test]
 #[ignore = "needs Helm: cargo xtask test --only clients"]
@@ -52,7 +53,7 @@ fn a_number_that_cannot_be_read_is_named_with_the_value_in_effect() -> Result<()
             }
         }
     }
-    let said = warnings(&render(&["--set", "resourcesPreset=none,revisionHistoryLimit=ten"])?)?;
+    let said = warnings(&render(&["--set", &format!("{},revisionHistoryLimit=ten", MODES[0])])?)?;
     ensure!(said.concat().ends_with("in effect is 0."), "{said:?}");
     Ok(())
 }

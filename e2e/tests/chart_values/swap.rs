@@ -19,8 +19,8 @@ fn the_chart_warns_until_the_values_decide_on_limits_and_the_account() -> Result
         ("resources.limits.memory=1Gi", [false, true]),
         ("resourcesPreset=micro,serviceAccount.create=false", [false, true]),
         ("serviceAccount.name=default", [true, false]),
-        ("resourcesPreset=micro", [false, false]),
-        ("resourcesPreset=none", [false, false]),
+        ("resourcesPreset=micro", [false, true]),
+        ("resourcesPreset=none,serviceAccount.name=shop-zookeeper", [false, false]),
         ("ensemble.dropIn=false,ensemble.useOperator=false", [false, false]),
     ] {
         let said = warnings(&render(&["--set", values])?)?.concat();

@@ -48,8 +48,7 @@ The pods keep the account {{ $account }}, which the values do not name. Set serv
   {{- end }}
 {{- end }}
 {{- if and .isDropIn (not (include "zke.seesCluster" .root)) }}
-  {{- /* The versions of Bitnami's chart that have presets also create an account by default. */}}
-  {{- if and (not $isNamed) (not (and (.values.serviceAccount).create .values.resourcesPreset)) }}
+  {{- if not $isNamed }}
 The pods use the account {{ include "zke.ensemble" .root }}, because the chart cannot see the cluster. If it replaces a ZooKeeper that uses the account default, set serviceAccount.name=default to keep its pull secrets. Otherwise set serviceAccount.name={{ include "zke.ensemble" .root }},serviceAccount.create=true.
   {{- end }}
   {{- if not (or .values.resourcesPreset .spec.resources .own.resources) }}
