@@ -81,8 +81,8 @@ pub enum SwapError {
     #[error(transparent)]
     Files(#[from] io::Error),
     #[error(
-        "the files of ZooKeeper have writes that the data of zkd lacks, because ZooKeeper has run after the swap or the \
-         import. Stop ZooKeeper everywhere, and choose one side. To continue with the data of zkd, which gives up these \
+        "the files of ZooKeeper have writes that the data of zkd lacks, for example because ZooKeeper has run after the \
+         swap or the import. Stop ZooKeeper everywhere, and choose one side. To continue with the data of zkd, which gives up these \
          writes, move version-2 aside, in dataDir and in dataLogDir. {KEEP_ZOOKEEPER}. See docs/reference/swap.md"
     )]
     Overtaken,

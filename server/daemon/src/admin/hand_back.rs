@@ -10,6 +10,7 @@ use super::Front;
 use crate::daemon::Daemon;
 use crate::existing_data::export::{Losses, ended_sessions};
 use crate::existing_data::neighbours::Neighbours;
+use crate::existing_data::swap::directories_for_zookeeper;
 use crate::membership::Membership;
 
 /// The versions with which `cargo xtask migration --from VERSION` has passed.
@@ -35,12 +36,13 @@ async fn ask(daemon: Arc<Daemon>, begins: bool) -> Result<HandBackResponse, Stat
             return Ok(HandBackResponse { message: String::new(), has_begun: true, is_done: true });
         }
     }
-    let reader = member.clone();
+    let (reader, owner) = (member.clone(), Arc::clone(&daemon));
     let counting = tokio::task::spawn_blocking(move || {
+        let directories = directories_for_zookeeper(&owner.config);
         let state = reader.state().read();
-        (Losses::of(&state), ended_sessions(&state))
+        (Losses::of(&state), ended_sessions(&state), directories)
     });
-    let (losses, sessions) = counting.await.map_err(|error| refused(error.to_string()))?;
+    let (losses, sessions, directories) = counting.await.map_err(|error| refused(error.to_string()))?;
     if let Some(why) = losses.obstacle() {
         return Err(refused(why));
     }
@@ -50,6 +52,7 @@ async fn ask(daemon: Arc<Daemon>, begins: bool) -> Result<HandBackResponse, Stat
     let message = format!(
         "All members stop serving permanently, and clients wait until you start ZooKeeper. It must have the same \
          servers, whose number is {}.\n\
+         {directories}\
          Sessions that began in ZooKeeper continue. Those that began in zkd end.\n\
          {sessions}{losses}\
          The export was tested with ZooKeeper {TESTED}.",

@@ -16,6 +16,24 @@ use crate::config::{Config, Ensemble};
 
 pub use examination::expect_permissions;
 
+/// Says with which directories ZooKeeper must start after a hand-back. In the chart, they cannot have changed.
+pub(crate) fn directories_for_zookeeper(config: &Config) -> String {
+    let place = place::find(config);
+    let (data, log) = (place.data_dir.display(), place.log_dir.display());
+    let settings = match place.data_dir == place.log_dir {
+        true => format!("dataDir={data} and no other dataLogDir"),
+        false => format!("dataDir={data} and dataLogDir={log}"),
+    };
+    match place.has_files() {
+        _ if config.is_in_chart => String::new(),
+        Ok(false) => format!(
+            "Warning: on this server, start ZooKeeper with {settings}, although none of its files is there now. With \
+             other directories, it would serve an outdated tree. Check the other servers too.\n"
+        ),
+        _ => format!("On this server, start ZooKeeper with {settings}.\n"),
+    }
+}
+
 /// Returns this server's part in the swap, or `None` without `zke.replaceZooKeeper`. Fails for everything that can be
 /// known in advance, before any fence is added.
 pub(crate) async fn open(config: &Config, disk: &RealDisk) -> Result<Option<Arc<Swap>>> {

@@ -1,4 +1,5 @@
 //! Replaces Apache ZooKeeper in place, and hands the data back: `cargo xtask migration`.
+#![expect(clippy::disallowed_methods, reason = "an administrator moves files, which need not be durable")]
 
 mod chart;
 mod mistakes;

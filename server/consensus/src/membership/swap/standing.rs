@@ -49,7 +49,7 @@ pub enum Condition {
 /// Why readable files do not count as intact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// The log ends before the snapshot. Later writes may be in another directory.
+    /// The log is missing, or ends before the snapshot. Later writes may be in another directory.
     ShortLog,
     WrongDigest,
     /// ZooKeeper has never had a client. The condition is [`Condition::Missing`].

@@ -46,7 +46,12 @@ pub struct RunningZooKeeper {
 #[derive(Clone, Debug)]
 pub enum Reading {
     Nothing,
-    /// The files are damaged, or are not where zkd expects them. The position is `None` if it cannot be read either.
+    /// The real files may be in another folder. `why` says what to do.
+    Elsewhere {
+        why: String,
+        position: OldPosition,
+    },
+    /// The files are damaged. The position is `None` if it cannot be read either.
     Unusable {
         why: String,
         position: Option<OldPosition>,
@@ -129,8 +134,9 @@ fn of_reading(reading: Reading, running: &RunningZooKeeper, own: &Settings) -> R
         Reading::NoLog { position, .. } if own.is_observer => {
             return passes(at(position), "this observer has no log, and gets the data from the participants");
         }
+        Reading::Elsewhere { why, position } => (at(position), why),
         Reading::NoLog { position, .. } => (
-            at(position),
+            Examined { doubt: Some(Doubt::ShortLog), ..at(position) },
             "there is no transaction log: check dataLogDir. If that is right, start ZooKeeper here again, and connect a \
              client to it once"
                 .to_owned(),
@@ -315,8 +321,8 @@ mod tests {
             (Reading::Read(digest), consents, ["Intact None"; 2]),
             (Reading::Read(Content { wrong_digest: found, ..short }), consents, ["ShortLog"; 2]),
             (no_log(true), chart, ["Missing Some(Unused)"; 2]),
-            (no_log(true), three(), ["no transaction log", "Damaged None"]),
-            (no_log(false), chart, ["no transaction log", "Damaged None"]),
+            (no_log(true), three(), ["no transaction log", "ShortLog"]),
+            (no_log(false), chart, ["no transaction log", "ShortLog"]),
             (no_log(false), Settings { is_observer: true, voters: 1, ..three() }, ["Damaged None"; 2]),
         ] {
             for (found, expected) in both(&reading, own).iter().zip(expected) {

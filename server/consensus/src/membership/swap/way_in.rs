@@ -119,8 +119,14 @@ fn absent(own: Standing, missing: &str) -> String {
         Phase::Unfenced => "The files of ZooKeeper on this server are unchanged, so you can still roll back",
         _ => "The files of ZooKeeper on this server are fenced, so do not roll back",
     };
+    let doubt = match own.files.doubt {
+        Some(Doubt::ShortLog) => {
+            "the log of this server is missing or ends before its snapshot: check dataLogDir first. Also, "
+        }
+        _ => "",
+    };
     format!(
-        "these servers do not run zkd yet: {missing}. Replace ZooKeeper there too, or read their logs. If a \
+        "{doubt}these servers do not run zkd yet: {missing}. Replace ZooKeeper there too, or read their logs. If a \
          machine is lost, start zkd at its address, in a new dataDir that has only myid. {way_out}"
     )
 }

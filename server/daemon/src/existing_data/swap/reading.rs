@@ -50,8 +50,8 @@ pub(super) fn read(files: &Files, volumes: &[PathBuf], export: Zxid) -> Result<F
 fn elsewhere(files: &Files, volumes: &[PathBuf]) -> Option<Reading> {
     let Place { data_dir, log_dir } = &files.place;
     let own = files.last_write().ok()?.filter(|_| files.place.has_logs().unwrap_or_default());
-    let unusable =
-        |why, zxid: i64| Reading::Unusable { why, position: Some(OldPosition { epoch: zxid >> 32, zxid }) };
+    let report =
+        |why, zxid: i64| Reading::Elsewhere { why, position: OldPosition { epoch: zxid >> 32, zxid } };
     let is_other = |dir: &PathBuf| dir != data_dir && dir != log_dir;
     for found in volumes.iter().flat_map(|volume| chart_volume::search(volume)) {
         let last =
@@ -61,15 +61,15 @@ fn elsewhere(files: &Files, volumes: &[PathBuf]) -> Option<Reading> {
                 if own.is_none_or(|own| last.zxid > own.zxid && last.time_ms >= own.time_ms) =>
             {
                 let why = format!(
-                    "{} has files of ZooKeeper, but the chart expects them in {} and its log in {}. Let ZooKeeper use \
-                     those folders first. If the files are only a copy, give their folder another name than {FOLDER}",
+                    "{} has files of ZooKeeper, but the chart expects them in {} and its log in {}. Roll back, and \
+                     move them there. If the files are only a copy, give their folder another name than {FOLDER}",
                     dir.display(),
                     data_dir.display(),
                     log_dir.display()
                 );
-                return Some(unusable(why, last.zxid));
+                return Some(report(why, last.zxid));
             }
-            Err(error) if own.is_none() => return Some(unusable(error.to_string(), 0)),
+            Err(error) if own.is_none() => return Some(report(error.to_string(), 0)),
             _ => {}
         }
     }

@@ -185,6 +185,10 @@ fn a_lost_machine_is_replaced_by_an_empty_one_and_a_backup_is_restored_behind_th
     launch_zkd(&mut members[2], &[SETTING]);
     members.wait_serving().unwrap();
     assert!(has(&members[2], "/first"));
+    for (member, start) in [(0, "On this server"), (2, "Warning: on this server")] {
+        let expected = format!("{start}, start ZooKeeper with dataDir={}", members[member].data().display());
+        assert!(hand_back(&members[member], "--dry-run").message().contains(&expected), "{expected}");
+    }
 
     create(&members[0], "/saved");
     let (aside, config) = (tempfile::tempdir().unwrap(), members[0].config());
