@@ -433,7 +433,7 @@ stages! {
     },
     /// Long: import the data of a real ZooKeeper, and export it again.
     Migration: Row {
-        needs: &[Software(&[JAVA])], minutes: 2, uses: SERVER,
+        needs: &[Software(&[JAVA])], minutes: 4, uses: SERVER,
         subject: "server/zookeeper-files/ server/tree/src/migration server/daemon/src/existing_data
             server/zkd/src/commands/zookeeper/import server/zkd/src/commands/zookeeper/export
             server/zkd/tests/archive/zookeeper server/zkd/tests/archive/beside_zookeeper xtask/src/migration

@@ -13,21 +13,21 @@ use zke_wire::{Acl, Id, Request, perms};
 use zke_zookeeper_files::FENCE;
 
 use crate::archive::program::{self, Ended, text, turn, zkd};
-use crate::archive::zookeeper::{OLD_JARS, comes_back, command, connect};
+use crate::archive::zookeeper::{JARS, OLD_JARS, comes_back, command, connect};
 use crate::ensemble::Members;
 
 const SETTING: &str = "-Dzookeeper.zke.replaceZooKeeper=true";
 
 /// Starts ZooKeeper on servers whose file both programs can read.
 fn start(count: usize) -> Members {
-    start_with(count, "")
+    start_with(OLD_JARS, count, "")
 }
 
-fn start_with(count: usize, lines: &str) -> Members {
+fn start_with(jars: &str, count: usize, lines: &str) -> Members {
     let sasl = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
     let mut members =
         Members::configure(count, &format!("initLimit=10\nsyncLimit=5\npreAllocSize=64\n{sasl}\n{lines}"));
-    members.iter_mut().for_each(launch_zookeeper);
+    members.iter_mut().for_each(|server| relaunch(server, command(jars, "")));
     members.wait_serving().unwrap();
     create(&members[0], "/first");
     members
@@ -69,11 +69,12 @@ fn hand_back(server: &Server, option: &str) -> Ended {
     zkd(&["hand-back", "--config", text(&server.config()), option])
 }
 
-/// The lines of servers in `/zookeeper/config` of each server.
-fn listed(members: &Members) -> Vec<Vec<String>> {
+/// The lines of servers in `/zookeeper/config` of each server. Version 3.4 lacks that node.
+fn listed(members: &Members) -> Option<Vec<Vec<String>>> {
     let of = |server: &Server| {
-        let text = raw::data_of(Raw::connect(server.address).0.call(raw::get("/zookeeper/config"))).0;
-        text.lines().filter(|line| line.starts_with("server.")).map(str::to_owned).collect()
+        let reply = Raw::connect(server.address).0.call(raw::get("/zookeeper/config")).ok()?;
+        let text = raw::data_of(Ok(reply)).0;
+        Some(text.lines().filter(|line| line.starts_with("server.")).map(str::to_owned).collect())
     };
     members.iter().map(of).collect()
 }
@@ -146,7 +147,7 @@ fn servers_are_swapped_handed_back_and_swapped_again_with_all_writes_and_the_ses
         }
         members.iter_mut().skip(1).for_each(launch_zookeeper);
         check(&mut members, "/back");
-        assert_eq!(listed(&members), lists);
+        assert!(lists.is_none() || listed(&members) == lists, "{lists:?}");
         members.iter_mut().for_each(|server| launch_zkd(server, &[SETTING]));
         check(&mut members, "/again");
     }

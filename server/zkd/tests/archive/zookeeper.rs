@@ -20,7 +20,7 @@ use crate::archive::program::{serve, text, turn, zkd};
 
 /// The environment variables with the folders of jars: for the version that wrote the data, and for 3.9.
 pub const OLD_JARS: &str = "OLD_ZOOKEEPER_JARS";
-const JARS: &str = "ZOOKEEPER_JARS";
+pub const JARS: &str = "ZOOKEEPER_JARS";
 const WRITERS: usize = 3;
 /// Enough writes for several snapshots, each made while clients write.
 const WRITES: usize = 3_000;

@@ -16,7 +16,7 @@ fn launch_old(members: &mut Members, member: usize, [data, log]: [&str; 2]) {
     server
         .configure(&format!("dataDir={data}\ndataLogDir={log}\ninitLimit=10\nsyncLimit=5\n{lines}"))
         .unwrap();
-    launch_zookeeper(server);
+    relaunch(server, command(JARS, ""));
 }
 
 fn configure_new(members: &Members, member: usize, settings: &str) {
@@ -50,7 +50,7 @@ fn replaced_volumes_get_their_myid_and_zookeeper_its_list_of_servers() {
     let _turn = turn();
     let mut members = Members::configure(3, "");
     start_old(&mut members);
-    let lists = listed(&members);
+    let lists = listed(&members).unwrap();
     swap(&mut members, "");
     assert!(members.iter().all(|server| server.log().contains("added the fence")), "at every log level");
     create(&members[0], "/kept");
@@ -71,7 +71,7 @@ fn replaced_volumes_get_their_myid_and_zookeeper_its_list_of_servers() {
         hand_back(&members[0], "--yes").succeeded_without_artifact();
         start_old(&mut members);
         assert!(members.iter().all(|server| has(server, "/kept")));
-        assert_eq!(listed(&members), lists);
+        assert_eq!(listed(&members).unwrap(), lists);
         swap(&mut members, "");
     }
 }
@@ -119,7 +119,7 @@ fn a_single_server_that_is_not_standalone_is_swapped_twice() {
     for path in ["/first", "/second"] {
         // The second start writes a snapshot that lists the server.
         for _ in 0..2 {
-            launch_zookeeper(&mut members[0]);
+            relaunch(&mut members[0], command(JARS, ""));
             members.wait_serving().unwrap();
         }
         create(&members[0], path);

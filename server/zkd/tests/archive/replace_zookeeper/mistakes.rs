@@ -1,4 +1,6 @@
 //! Installations that differ from the simple case. Each test follows the advice of the message that it expects.
+//!
+//! Most need snapshots, digests or a list of servers that only later versions of ZooKeeper write.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -41,7 +43,7 @@ fn swap(members: &mut Members, options: &[&str]) {
 fn a_deleted_fence_returns_and_writes_of_zookeeper_are_reported_until_a_side_is_chosen() {
     let _turn = turn();
     for keeps_zookeeper in [true, false] {
-        let mut members = start(1);
+        let mut members = start_with(JARS, 1, "");
         (0..20).for_each(|number| create(&members[0], &format!("/old{number}")));
         let http = SocketAddr::from(([127, 0, 0, 1], free_ports(1).unwrap()[0]));
         let port = format!("-Dzookeeper.metricsProvider.httpPort={}", http.port());
@@ -64,7 +66,7 @@ fn a_deleted_fence_returns_and_writes_of_zookeeper_are_reported_until_a_side_is_
         // Without its logs, ZooKeeper writes lower zxids than those at the fence.
         server.pause().unwrap();
         delete_logs(server);
-        let mut old = Server::alone(command(OLD_JARS, ""), &server.data().with_file_name("old"), "").unwrap();
+        let mut old = Server::alone(command(JARS, ""), &server.data().with_file_name("old"), "").unwrap();
         old.configure(&format!("dataDir={}", server.data().display())).unwrap();
         old.start().unwrap();
         create(&old, "/to-zookeeper");
@@ -103,7 +105,7 @@ fn a_deleted_fence_returns_and_writes_of_zookeeper_are_reported_until_a_side_is_
 fn a_large_node_and_a_wrong_digest_stop_the_swap_until_their_settings_are_added() {
     let _turn = turn();
     let mut members = Members::configure(1, "");
-    let mut java = command(OLD_JARS, "");
+    let mut java = command(JARS, "");
     java.splice(1..1, ["-Djute.maxbuffer=4000000", "-Dfile.encoding=ISO-8859-1"].map(str::to_owned));
     relaunch(&mut members[0], java);
     members.wait_serving().unwrap();
@@ -112,25 +114,13 @@ fn a_large_node_and_a_wrong_digest_stop_the_swap_until_their_settings_are_added(
     server.kill().unwrap();
 
     expect_refusal(server, &[SETTING], "set jute.maxbuffer=3001052");
-    let mut options = vec!["-Djute.maxbuffer=3001052"];
-    // Earlier versions write no digest.
-    launch_zkd(server, &[SETTING, options[0]]);
-    if server.wait_serving().is_err() {
-        assert!(server.log().contains("set zke.acceptWrongDigest=true") && !server.log().contains("damaged"));
-        assert!(!server.data().join(FOLDER).join(FENCE).exists());
-        options.push("-Dzookeeper.zke.acceptWrongDigest=true");
-    }
-    assert_eq!(options.len() == 2, has_digests());
-    swap(&mut members, &options);
+    let large = "-Djute.maxbuffer=3001052";
+    expect_refusal(server, &[SETTING, large], "set zke.acceptWrongDigest=true");
+    assert!(!server.log().contains("damaged") && !server.data().join(FOLDER).join(FENCE).exists());
+    swap(&mut members, &[large, "-Dzookeeper.zke.acceptWrongDigest=true"]);
     let mut client = Raw::connect(members[0].address).0;
     client.call(raw::delete("/zürich")).unwrap();
     client.call(raw::create("/zürich", &data, 0)).unwrap();
-}
-
-fn has_digests() -> bool {
-    let jars = fs::read_dir(std::env::var(OLD_JARS).unwrap()).unwrap();
-    let is_old = |name: &str| name.starts_with("zookeeper-3.4") || name.starts_with("zookeeper-3.5");
-    !jars.map(Result::unwrap).any(|jar| is_old(&jar.file_name().to_string_lossy()))
 }
 
 #[test]
@@ -138,7 +128,7 @@ fn has_digests() -> bool {
 fn outdated_logs_do_not_count_and_with_weights_every_participant_is_needed() {
     let _turn = turn();
     let weights = "group.1=1:2:3\nweight.1=1\nweight.2=1\nweight.3=1\n";
-    let mut members = start_with(3, &format!("snapCount=10\n{weights}"));
+    let mut members = start_with(JARS, 3, &format!("snapCount=10\n{weights}"));
     let copy_logs = |server: &Server| {
         let old = server.data().join("old").join(FOLDER);
         fs::create_dir_all(&old).unwrap();
@@ -165,7 +155,7 @@ fn outdated_logs_do_not_count_and_with_weights_every_participant_is_needed() {
         launch_zkd(server, &[SETTING, &option]);
     };
     members.iter_mut().for_each(|server| launch(server, "old"));
-    members[0].wait_logged("a majority needs intact files of ZooKeeper, but the log of", 1).unwrap();
+    members[0].wait_logged("a majority needs intact files of ZooKeeper", 1).unwrap();
     members.iter_mut().skip(1).for_each(|server| launch(server, "present"));
     members[1].wait_logged("so all participants need intact files", 1).unwrap();
     launch(&mut members[0], "present");
