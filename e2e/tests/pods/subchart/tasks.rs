@@ -34,7 +34,7 @@ fn archive_path(said: &str) -> Result<&str> {
     Ok(rest.split_whitespace().next().unwrap_or_default().trim_end_matches([':', ',']))
 }
 
-fn expect_data(tenant: &Tenant<'_>, data: &str) -> Result<()> {
+pub(super) fn expect_data(tenant: &Tenant<'_>, data: &str) -> Result<()> {
     let found = tenant.run("zke get /kept")?;
     ensure!(found.trim() == data, "{found}");
     Ok(())

@@ -8,6 +8,7 @@ use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
 
 use super::super::expect_refusal;
+use super::super::tasks::expect_data;
 use super::super::tenant::{NAME, Tenant};
 
 /// Creates the kubeconfig `limited` for a user who may start pods, but may not run commands in them.
@@ -41,12 +42,6 @@ fn alternative(tenant: &Tenant<'_>, command: &str) -> Result<String> {
     println!("{said}");
     ensure!(said.contains("ReadWriteOncePod") && !said.contains("delete pvc"), "{said}");
     Ok(said.split('`').nth(1).with_context(|| format!("no command in {said}"))?.to_owned())
-}
-
-fn expect_data(tenant: &Tenant<'_>, data: &str) -> Result<()> {
-    let found = tenant.run("zke get /kept")?;
-    ensure!(found.trim() == data, "{found}");
-    Ok(())
 }
 
 #[test]
@@ -92,13 +87,15 @@ fn with_exclusive_claims_the_hand_back_works_and_each_refusal_names_a_working_al
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }))?;
     tenant.run(USER_WITHOUT_EXEC)?;
-    tenant.install("--set zookeeper.replicaCount=1")?;
+    // No ZooKeeper has run on these volumes, so none has its myid.
+    let first_id = r"--set-string 'zookeeper.ensemble.spec.server.extraConfig.zke\.minServerId=1'";
+    tenant.install(&format!("--set zookeeper.replicaCount=1 {first_id}"))?;
     tenant.run("zke create /kept saved; zke backup --to pvc://vault")?;
     tenant.run("zke --kubeconfig=limited hand-back --yes")?;
     tenant
         .run(&format!("helm uninstall shop --wait --cascade foreground; kubectl delete pvc data-{NAME}-0"))?;
 
-    tenant.install("--set 'zookeeper.persistence.accessModes={ReadWriteOncePod}'")?;
+    tenant.install(&format!("--set 'zookeeper.persistence.accessModes={{ReadWriteOncePod}}' {first_id}"))?;
     tenant.run("zke create /kept exported")?;
     let export = alternative(&tenant, "zke backup --to pvc://vault")?;
     tenant.run(&format!("{export}; zke rm /kept; zke import FILE"))?;
