@@ -87,14 +87,14 @@ fn with_exclusive_claims_the_hand_back_works_and_each_refusal_names_a_working_al
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }))?;
     tenant.run(USER_WITHOUT_EXEC)?;
-    // No ZooKeeper has run on these volumes, so none has its myid.
-    let first_id = r"--set-string 'zookeeper.ensemble.spec.server.extraConfig.zke\.minServerId=1'";
-    tenant.install(&format!("--set zookeeper.replicaCount=1 {first_id}"))?;
+    tenant.install("--set zookeeper.replicaCount=1")?;
     tenant.run("zke create /kept saved; zke backup --to pvc://vault")?;
     tenant.run("zke --kubeconfig=limited hand-back --yes")?;
     tenant
         .run(&format!("helm uninstall shop --wait --cascade foreground; kubectl delete pvc data-{NAME}-0"))?;
 
+    // No ZooKeeper has run on these volumes, so none has its myid.
+    let first_id = r"--set-string 'zookeeper.ensemble.spec.server.extraConfig.zke\.minServerId=1'";
     tenant.install(&format!("--set 'zookeeper.persistence.accessModes={{ReadWriteOncePod}}' {first_id}"))?;
     tenant.run("zke create /kept exported")?;
     let export = alternative(&tenant, "zke backup --to pvc://vault")?;

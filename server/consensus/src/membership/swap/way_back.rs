@@ -82,8 +82,9 @@ pub(crate) fn obstacle(
             (!swap.obstacle.is_empty()).then(|| format!("{node}: {}", swap.obstacle))
         }
     });
+    // A single ZooKeeper runs in standalone mode, and needs no id.
     let unknown_ids = || {
-        (wanted == Phase::Joined && id_offset(answers).is_none()).then(|| {
+        (wanted == Phase::Joined && servers.len() > 1 && id_offset(answers).is_none()).then(|| {
             "ZooKeeper's number for each pod is unknown, because the files myid on the volumes are missing or contradict \
              each other: set zke.minServerId in ensemble.spec.server.extraConfig to the minServerId of ZooKeeper's \
              chart, which is 1 by default"

@@ -100,6 +100,7 @@ fn an_unused_zookeeper_is_swapped_but_no_empty_tree_begins_beside_other_files() 
         }
         swap(&mut members, "");
         create(&members[0], "/kept");
+        fs::remove_file(members[0].data().join("data/myid")).unwrap();
         hand_back(&members[0], "--yes").succeeded_without_artifact();
         start_old(&mut members);
         swap(&mut members, "");
