@@ -141,11 +141,11 @@ pub fn task<'a>(volume: &Volume, command: &str, rest: &[&str], uses: Use) -> Tas
 /// Runs a step of `zkd in-place` that changes nothing. `command` is the one of `zke`.
 pub async fn read(ensemble: &Unmanaged, volume: &Volume, command: &str, step: &str) -> Result<Report> {
     let (claim, member, name) = (name_of(&volume.claim), &volume.member, &ensemble.name);
-    let kubectl = format!("kubectl --namespace {}", ensemble.cluster.namespace);
+    let (namespace, replicas) = (&ensemble.cluster.namespace, ensemble.replicas());
     let alternative = format!(
-        "Stop the members with `{kubectl} annotate statefulset {name} {STOPPED_FOR}={command}/{} && {kubectl} scale \
-         statefulset {name} --replicas=0`, and repeat this command when their pods are gone",
-        ensemble.replicas()
+        "Stop the members with `kubectl --namespace {namespace} annotate statefulset {name} {STOPPED_FOR}={command}/{replicas} \
+         && kubectl --namespace {namespace} scale statefulset {name} --replicas=0`, and repeat this command when their \
+         pods are gone"
     );
     let task = Task { alternative, ..task(volume, "in-place", &[step], Use::Read) };
     match on_any(ensemble, vec![volume.clone()], &task, &format!("reading {claim}")).await {
