@@ -365,6 +365,9 @@ stages! {
         group: Extended,
         plain: &["sim::random::no_seed_breaks_the_rules_for_old_disks", "sim::random::no_seed_leaves_a_client_connected",
             "bin-zke-operator::ensemble::reconcile::tests::leftovers::a_field_that_is_removed",
+            "bin-zke-operator::ensemble::reconcile::tests::refused_writes_of_",
+            "lib-zke_backups::history::disasters::each_wrong_rule_is_found",
+            "sim::random::a_minority_with_longer_logs", "sim::random::a_late_answer_to_a_killed_leader",
             "zkd::members::", "zkd::archive::", "zkd::", "cli::", "flood::", "xtask::bench::", "xtask::plain::"],
         work: |run| run.in_groups(PROGRAMS_AT_A_TIME),
         ..SERVERS
