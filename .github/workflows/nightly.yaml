@@ -32,6 +32,7 @@ jobs:
         - restores
         - memory
         - add-ons
+        - applications
         - take-over
         - swap
         - pravega

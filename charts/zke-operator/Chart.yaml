@@ -2,8 +2,8 @@ apiVersion: v2
 name: zke-operator
 description: Runs ensembles of replicated servers that speak Apache ZooKeeper's client protocol
 type: application
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0
 kubeVersion: ">=1.30.0-0"
 home: https://github.com/zkensemble/zkensemble
 sources:

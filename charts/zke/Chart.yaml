@@ -2,8 +2,8 @@ apiVersion: v2
 name: zke
 description: One ensemble that speaks Apache ZooKeeper's client protocol, with the values of Bitnami's ZooKeeper chart
 type: application
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0
 kubeVersion: ">=1.30.0-0"
 home: https://github.com/zkensemble/zkensemble
 sources:

@@ -22,6 +22,7 @@ use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use zke_admin::insight::Summary;
+use zke_config::encoding::{NotUtf8, decode};
 use zke_config::{ADMIN_SOCKET, Layout};
 
 use crate::exit::{Exit, sentence};
@@ -84,12 +85,12 @@ impl ConnectOptions {
     /// Puts the `dataDir` of each `--config` at the start of `data_dirs`. Call it once, before the options are used.
     pub fn read_configs(&mut self) -> Result<()> {
         for (number, file) in self.configs.iter().enumerate() {
-            let bytes = fs::read(file)
+            let text = fs::read(file)
+                .and_then(|bytes| decode(&bytes, NotUtf8::Latin1))
                 .map_err(|error| Exit::Usage.because(format!("cannot read {}: {error}", file.display())))?;
-            let text = String::from_utf8_lossy(&bytes);
             let variables = env::vars_os()
                 .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-            let layout = Layout::of(file, text.trim_start_matches('\u{feff}'), variables);
+            let layout = Layout::of(file, &text, variables);
             let Layout { data_dir, admin_socket, .. } = layout.map_err(|error| Exit::Usage.wrap(error))?;
             self.sockets.insert(data_dir.clone(), admin_socket);
             self.data_dirs.insert(number, data_dir);
@@ -246,4 +247,26 @@ fn host(text: &str) -> Result<String, &'static str> {
     }
     let has_port = text.contains(':') && !text.ends_with(']');
     Ok(if has_port { text.to_owned() } else { format!("{text}:{CLIENT_PORT}") })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    #[test]
+    fn a_zoo_cfg_is_decoded_as_by_zkd() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("zoo.cfg");
+        let data_dirs = |bytes: &[u8]| {
+            fs::write(&file, bytes).unwrap();
+            let command = ConnectOptions::augment_args(clap::Command::new("zke"));
+            let matches = command.get_matches_from(["zke", "--config", file.to_str().unwrap()]);
+            let mut options = ConnectOptions::from_arg_matches(&matches).unwrap();
+            options.read_configs().map(|()| options.data_dirs)
+        };
+        assert_eq!(data_dirs(b"dataDir=/donn\xe9es\n").unwrap(), [Path::new("/données")]);
+        assert!(data_dirs(b"\xff\xfed\0a\0").unwrap_err().to_string().contains("UTF-16"));
+    }
 }

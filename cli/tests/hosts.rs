@@ -264,7 +264,7 @@ fn export_and_import(hosts: &[Host]) -> Result<()> {
     let [export] = steps("migrate", "## 3. The way back")?;
     let [import] = steps("migrate", "## 2. Move: 10 minutes")?;
     on_each(hosts, "sudo systemctl stop zkd")?;
-    hosts[0].run(&export)?;
+    hosts[0].run(&format!("{} --accept-missing-writes", export.trim_end()))?;
     hosts[0].run(
         "sudo rm -r /var/lib/zookeeper; sudo mv /var/lib/zookeeper-back /var/lib/zookeeper
         sudo sed -i /^server/d /etc/zookeeper/conf/zoo.cfg; sudo systemctl start zookeeper",

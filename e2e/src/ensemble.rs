@@ -13,6 +13,7 @@ use zke_kit::process::Running;
 use zke_kit::wait::wait_for;
 
 use crate::kubectl::{client_address, condition, find_condition};
+use crate::network::NODES;
 use crate::rules::expect_admitted;
 use crate::scenario::Scenario;
 
@@ -185,6 +186,23 @@ impl<'a> Ensemble<'a> {
             let new = uids(&self.pods()?).into_iter().filter(|pod| !before.contains(pod));
             let new: Vec<_> = new.filter(|(name, _)| pods.contains(name)).map(|(_, uid)| uid).collect();
             Ok((new.len() == pods.len()).then_some(new))
+        })
+    }
+
+    /// Kills the process of the leader, which therefore cannot hand over. Returns when its container has restarted.
+    pub fn kill_leader(&self) -> Result<()> {
+        let path = format!("pods/{}", self.leader()?);
+        let container = |pod: &Value| {
+            let id = pod["status"]["containerStatuses"][0]["containerID"].as_str()?;
+            Some(id.trim_start_matches("containerd://").to_owned())
+        };
+        let pod = self.scenario.get(&path)?;
+        let node =
+            NODES.into_iter().find(|node| pod["spec"]["nodeName"] == node.name()).context("no node")?;
+        let killed = container(&pod).context("the leader has no container")?;
+        self.scenario.cluster.ctr(node)?.args(["tasks", "kill", "--signal", "KILL", &killed]).run()?;
+        wait_for("the restart of the leader", READY_LIMIT, || {
+            Ok(container(&self.scenario.get(&path)?).filter(|id| *id != killed).map(drop))
         })
     }
 

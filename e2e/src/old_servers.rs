@@ -13,8 +13,7 @@ use crate::clients::java_image;
 use crate::cluster::Cluster;
 use crate::document::typed;
 use crate::ensemble::READY_LIMIT;
-use crate::rules::LARGE_MIB;
-use crate::scenario::{Scenario, python_pod_spec};
+use crate::scenario::{Scenario, java_pod_spec};
 
 /// The image of the project `e2e/solr`, which has ZooKeeper and Solr.
 pub const IMAGE: &str = "zkensemble.dev/solr:1";
@@ -39,13 +38,7 @@ impl<'a> OldServers<'a> {
         let host = |ordinal| format!("{name}-{ordinal}.{name}-headless.{namespace}.svc.cluster.local:2181");
         let (hosts, class) = ([0, 1, 2].map(host).join(","), format!("dev.zkensemble.e2e.{class}"));
         let arguments = ["-XX:TieredStopAtLevel=1", "-cp", &self.java.class_path(), &class, &hosts];
-        let mut pod = python_pod_spec(&[java_options, &arguments].concat());
-        for (field, value) in [("name", "java"), ("image", IMAGE), ("workingDir", "/tmp")] {
-            pod["containers"][0][field] = json!(value);
-        }
-        pod["containers"][0]["resources"] =
-            json!({"requests": {"memory": "64Mi"}, "limits": {"memory": format!("{LARGE_MIB}Mi")}});
-        pod
+        java_pod_spec(IMAGE, &[java_options, &arguments].concat())
     }
 
     /// Creates the StatefulSet with this pod template, its headless Service, and a Service for each suffix of the name.

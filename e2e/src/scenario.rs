@@ -261,3 +261,14 @@ pub fn python_pod_spec(args: &[&str]) -> Value {
         }],
     })
 }
+
+/// Like [`python_pod_spec`], for an image of [`clients::java_image`].
+pub fn java_pod_spec(image: &str, args: &[&str]) -> Value {
+    let mut pod = python_pod_spec(args);
+    for (field, value) in [("name", "java"), ("image", image), ("workingDir", "/tmp")] {
+        pod["containers"][0][field] = json!(value);
+    }
+    pod["containers"][0]["resources"] =
+        json!({"requests": {"memory": "64Mi"}, "limits": {"memory": format!("{}Mi", rules::LARGE_MIB)}});
+    pod
+}

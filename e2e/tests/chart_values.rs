@@ -152,3 +152,14 @@ fn the_immutable_fields_are_those_of_bitnamis_chart_or_of_0_4_0() -> Result<()> 
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn a_version_that_is_too_old_is_refused_unless_it_is_a_tag_of_the_user() -> Result<()> {
+    for old in ["image.tag=0.5.0", "ensemble.spec.version=0.1.0"] {
+        let said = format!("{:?}", render(&["--set", old]));
+        ensure!(said.contains("is too old for this chart"), "{old}: {said}");
+    }
+    render(&["--set", &format!("image.tag={}", zke_releases::LATEST.version)])?;
+    render(&["--set", "ensemble.spec.image.tag=0.5.0"]).map(drop)
+}

@@ -1,7 +1,6 @@
 //! Tests what happens to an ensemble over the years: lost disks, nodes and majorities, full volumes, upgrades.
 //!
-//! One case of each kind runs by default. With `ZKE_FULL=1`, each member is lost in turn, and upgrades begin with
-//! programs that are built from earlier commits.
+//! One case of each kind runs by default. With `ZKE_FULL=1`, each member is lost in turn.
 
 mod dns;
 mod limits;

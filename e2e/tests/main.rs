@@ -1,5 +1,6 @@
 //! The tests with real clients, and those on the local Kubernetes.
 
+mod applications;
 mod backup;
 mod certificates;
 mod chart_values;

@@ -1,7 +1,6 @@
 //! Tests TLS for clients, users and tokens as docs/tasks/tls.md describes them, with kazoo, Java and cert-manager.
 
-mod client;
-mod kafka;
+pub mod client;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -17,7 +16,7 @@ use zke_kit::wait::wait_for;
 
 use client::{Kazoo, Mounted, handshake, java};
 
-const PAGE: &str = "docs/tasks/tls.md";
+pub const PAGE: &str = "docs/tasks/tls.md";
 const FIRST_SECTION: &str = "## A secure ensemble in five minutes";
 const NAME: &str = "secure";
 

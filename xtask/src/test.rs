@@ -56,7 +56,7 @@ pub struct Options {
     #[arg(long, group = "stages")]
     all: bool,
     /// With --all: leave out the stages that have passed on the same sources.
-    #[arg(long = "continue", alias = "resume", requires = "all", conflicts_with_all = ["extended", "only", "changed_since"])]
+    #[arg(long = "continue", requires = "all", conflicts_with_all = ["extended", "only", "changed_since"])]
     continues: bool,
     /// Run only this stage. Can be repeated.
     #[arg(long, value_name = "STAGE", value_enum, group = "stages")]

@@ -34,8 +34,8 @@ const RULES: [(&str, Rules); 8] = [
     }),
     ("server/daemon/src/lib.rs", Rules {
         layers: &[
-            "files", "config", "process sockets tls", "access membership", "existing_data", "chart", "daemon", "follow",
-            "monitoring", "admin ports", "start",
+            "files", "config", "process sockets tls", "access membership", "zookeeper", "volume", "chart", "daemon",
+            "follow", "monitoring", "admin ports", "start",
         ],
         exceptions: &[],
     }),

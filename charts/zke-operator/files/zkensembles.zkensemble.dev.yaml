@@ -2118,6 +2118,17 @@ spec:
                         minimum: 0.0
                         nullable: true
                         type: integer
+                      trafficDistribution:
+                        description: |-
+                          Lets clients of the Service prefer a member in their own zone, or on their own node. PreferClose means the same as
+                          PreferSameZone, and needs Kubernetes 1.31. The other two need 1.34. When absent, a client can get any member.
+                        enum:
+                        - PreferSameZone
+                        - PreferSameNode
+                        - PreferClose
+                        - null
+                        nullable: true
+                        type: string
                       type:
                         default: ClusterIP
                         description: Type of the Service.
@@ -2865,7 +2876,7 @@ spec:
                 type: object
               version:
                 description: |-
-                  Version of zkd, not of ZooKeeper, for example 0.4.2. When absent, an existing ensemble keeps its version, and a
+                  Version of zkd, not of ZooKeeper, for example 0.7.0. When absent, an existing ensemble keeps its version, and a
                   new ensemble gets the version of the operator.
                 maxLength: 64
                 nullable: true
@@ -3146,6 +3157,12 @@ spec:
                       description: Digest of the configuration that the member uses.
                       nullable: true
                       type: string
+                    historyConflict:
+                      description: >-
+                        True if the member's history conflicts with another member's. A recovery then
+                        prefers another member.
+                      nullable: true
+                      type: boolean
                     lagEntries:
                       description: Number of log entries by which the member lags the leader's commit index.
                       format: int64

@@ -83,6 +83,9 @@ securing: ['(ZOO_CFG_)?(sslQuorum|quorum[._]auth[._]\w+|ssl[._](crl|ocsp|clientH
   '(ZOO_CFG_)?(secureClientPort|ssl[._](keyStore|trustStore)[._]location)=', 'java[.]security[.]auth[.]login[.]config=',
   'ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_(CLIENT|QUORUM)_ENABLE)=(true|yes|1)']
 
+# Variables that name another zoo.cfg, or a file with the servers or the logins.
+fromFiles: '^(ZOOCFG(DIR)?|ZOO_CONF_(DIR|FILE)|(ALLOW_ANONYMOUS_LOGIN|ZOO_(SERVERS|SERVER_(ID|USERS|PASSWORDS)|PEER_TYPE|DATA_LOG_DIR|ENABLE_(QUORUM_)?AUTH|TLS_(CLIENT|QUORUM)_ENABLE))_FILE)$'
+
 # The places of the -D options of a server. A later one overrides an earlier one.
 options: [JAVA_TOOL_OPTIONS, JDK_JAVA_OPTIONS, SERVER_JVMFLAGS, jvmFlags, JVMFLAGS, _JAVA_OPTIONS]
 # Variables with the options of other programs.

@@ -74,7 +74,7 @@ extraEnvVars: {{ .name }} is ignored, because the chart cannot read its value: u
   {{- if eq (toString (.securityContext).runAsUser) "0" }}{{ $_ := set .securityContext "runAsNonRoot" false }}{{ end }}
 {{- end }}
 {{- include "zke.compact" $pod }}
-{{- include "zke.checkVolumes" (merge (dict "hasLog" (and .isDropIn (not .isMoved) $values.dataLogDir)) $pod) }}
+{{- include "zke.checkVolumes" (merge (dict "usesOperator" .usesOperator "hasLog" (and .isDropIn (not .isMoved) $values.dataLogDir)) $pod) }}
 {{- if .isMoved }}
   {{- /* The operator names the volume after the prefix of its claims. */}}
   {{- range concat $pod.containers ($pod.initContainers | default list) }}
@@ -111,10 +111,14 @@ The label {{ $label }} is not set on pods: the operator needs its own value ther
   {{- if has .name $names }}{{ fail (print "extraVolumes: the pods already have a volume named " .name ": use another name") }}{{ end }}
   {{- $names = append $names .name }}
 {{- end }}
+{{- /* With Helm only, a file in /conf would replace the chart's list of servers. */}}
+{{- $configuration := print "^(/opt/bitnami/zookeeper/conf([.]default)?" (empty .usesOperator | ternary "|/conf" "") ")(/(zoo[.]cfg|java[.]env|zookeeper-env[.]sh))?$" }}
 {{- range $container := concat .containers (.initContainers | default list) }}
   {{- range .volumeMounts }}
     {{- if not (has .name $names) }}
       {{- fail (print "container " $container.name " mounts the volume " .name ", which the pods do not have: add it to extraVolumes") }}
+    {{- else if and (eq $container.name "zkd") (regexMatch $configuration (clean (toString .mountPath))) }}
+      {{- fail (print "extraVolumeMounts: " .mountPath " can hold the configuration of ZooKeeper, which the chart cannot read: remove the mount, and put its settings into the values configuration and jvmFlags") }}
     {{- else if and (eq $container.name "zkd") (contains "/bitnami" .mountPath) }}
 extraVolumeMounts: {{ .mountPath }} has no effect: zkd does not read the files of Bitnami's image.
     {{- end }}

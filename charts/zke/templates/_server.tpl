@@ -32,7 +32,9 @@ Each source that sets a key also records it in `.written`, for "zke.spec.numbers
 {{- define "zke.server.variables" -}}
 {{- range .values.extraEnvVars }}
   {{- $key := get $.table.variables .name | default (trimPrefix "ZOO_CFG_" .name | replace "_" ".") }}
-  {{- if has .name $.table.options }}
+  {{- if regexMatch $.table.fromFiles .name }}
+    {{- fail (print "extraEnvVars: " .name " takes settings from a file, which the chart cannot read: remove it, and use the values replicaCount, auth.client, tls.client and configuration") }}
+  {{- else if has .name $.table.options }}
     {{- $_ := set $.flags .name .value }}
   {{- else if has .name $.table.otherOptions }}
 extraEnvVars: {{ .name }} is ignored, as by the servers of Bitnami's image: use jvmFlags.

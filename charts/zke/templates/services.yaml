@@ -11,6 +11,7 @@ spec:
   {{- $fields := pick $service "type" "clusterIP" "sessionAffinity" "sessionAffinityConfig" }}
   {{- if $isExternal }}{{ $_ := merge $fields (pick $service "externalTrafficPolicy") }}{{ end }}
   {{- if eq (toString $service.type) "LoadBalancer" }}{{ $_ := merge $fields (pick $service "loadBalancerIP" "loadBalancerSourceRanges") }}{{ end }}
+  {{- $_ := merge $fields (pick (((($values.ensemble).spec).services).client | default dict) "trafficDistribution") }}
   {{- include "zke.compact" $fields }}
   {{- with $fields }}{{ toYaml . | nindent 2 }}{{ end }}
   selector: {{ $selector }}

@@ -3,12 +3,11 @@
 mod by_pod;
 mod decision;
 
-use std::cmp::Reverse;
-
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use zke_api::{Candidate, ZkRecovery, condition};
+use zke_plan::{History, LogRank, newest_first};
 
 use super::{done, zkd};
 use crate::common_args::EnsembleName;
@@ -98,10 +97,14 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
 fn by_operator(managed: &Managed, format: Format) -> Result<()> {
     managed.expect_running()?;
     let status = &managed.status;
-    let candidates =
-        status.members.iter().filter_map(|one| Some(Candidate { member: one.name.clone(), log: one.log? }));
-    let mut candidates: Vec<_> = candidates.collect();
-    candidates.sort_by_key(|candidate| Reverse(candidate.log));
+    let logs = status.members.iter().filter_map(|member| Some((member, member.log?)));
+    let ranked = newest_first(logs, |(member, log)| LogRank {
+        history: History::of(member.history_conflict == Some(true)),
+        term: log.term,
+        index: log.index,
+    });
+    let candidates: Vec<_> =
+        ranked.into_iter().map(|(member, log)| Candidate { member: member.name.clone(), log }).collect();
     let Some((Candidate { member: survivor, log }, id)) = candidates.first().zip(status.ensemble_id.as_ref())
     else {
         return Err(Exit::Unavailable

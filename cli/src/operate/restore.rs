@@ -75,6 +75,7 @@ pub struct Restore {
 #[derive(Args)]
 #[command(next_help_heading = "Into a new ensemble")]
 #[group(requires = "to", conflicts_with_all = ["in_place", "path"])]
+#[cfg_attr(test, derive(Default))]
 struct NewEnsemble {
     /// The name of the new ZkEnsemble. It gets the spec of the ensemble that was backed up
     #[arg(long, value_name = "NAME", group = "mode")]

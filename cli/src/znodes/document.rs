@@ -1,7 +1,5 @@
 //! The file format of `export` and `import`. People may write it by hand.
 
-mod encoding;
-
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -52,40 +50,29 @@ fn stated<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Vec<String>>, D:
 }
 
 impl Document {
+    /// Reads UTF-8, or the UTF-16 that a byte order mark announces.
     pub fn parse(bytes: &[u8]) -> Result<Self> {
-        let encoding::Text { content, invalid_line } = encoding::decode(bytes)?;
-        let text = content.trim_start_matches(BYTE_ORDER_MARK);
-        let document = match text.trim_ascii_start().chars().next() {
+        let (text, encoding, has_errors) = encoding_rs::UTF_8.decode(bytes);
+        ensure!(
+            !text.contains('\0'),
+            "it has zero bytes, like a binary file or UTF-16 without a byte order mark: save it as UTF-8"
+        );
+        ensure!(
+            !has_errors,
+            "it is not valid {}: save it as UTF-8, and write other bytes as dataBase64",
+            encoding.name()
+        );
+        match text.trim_ascii_start().chars().next() {
             None => bail!("it is empty"),
-            Some('{') => Self::from_json(text),
-            Some(_) => Self::from_yaml(text),
-        };
-        // The encoding of a comment does not matter.
-        if let Some(line) = invalid_line
-            && document.as_ref().map_or(true, |document| document.contains(char::REPLACEMENT_CHARACTER))
-        {
-            bail!(
-                "line {line} is not UTF-8, but perhaps Latin-1: save the file as UTF-8, and write other bytes as dataBase64"
-            );
+            Some('{') => Self::from_json(&text),
+            Some(_) => Self::from_yaml(&text),
         }
-        document
-    }
-
-    fn contains(&self, character: char) -> bool {
-        let texts = self
-            .nodes
-            .iter()
-            .flat_map(|node| node.acl.iter().flatten().chain(&node.data).chain([&node.path]));
-        texts.chain([&self.root]).any(|text| text.contains(character))
     }
 
     fn from_json(text: &str) -> Result<Self> {
         let mut documents = serde_json::Deserializer::from_str(text).into_iter();
         let first = documents.next().context("it is empty")?.map_err(|error| match error.is_eof() {
             true => anyhow!("it is cut off: {error}"),
-            false if error.is_syntax() && text.contains('\u{a0}') => {
-                anyhow!("{error}; the file has no-break spaces, which JSON allows only within quotes")
-            }
             false => error.into(),
         })?;
         let rest = text[documents.byte_offset()..].trim_ascii();
@@ -119,9 +106,6 @@ fn explain(text: &str, error: &serde_saphyr::Error) -> anyhow::Error {
     match starts[..] {
         [_, _, ..] => anyhow!(JOINED),
         ["{"] => anyhow!("other text comes before the opening bracket of the document"),
-        [root] if root.starts_with("root:\u{a0}") => {
-            anyhow!("it has a no-break space after root: use plain spaces")
-        }
         _ => anyhow!(error.without_snippet().render_with_formatter(&UserMessageFormatter)),
     }
 }
@@ -195,11 +179,13 @@ mod tests {
 
     #[test]
     fn the_way_a_file_is_saved_does_not_change_the_data() {
-        let mut files = vec![[b"# caf\xe9\n", YAML.as_bytes()].concat()];
+        let mut files = Vec::new();
         for text in [YAML, &json()] {
-            for (mark, end) in [("", "\r\n"), ("", "\r"), ("\u{feff}", "\n"), ("\u{feff}", "\r\n")] {
-                let text = format!("{mark}{}", text.replace('\n', end));
-                files.extend([utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes), text.into()]);
+            for end in ["\n", "\r\n", "\r"] {
+                let text = text.replace('\n', end);
+                let marked = format!("\u{feff}{text}");
+                files.extend([utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes)]);
+                files.extend([marked.into(), text.into()]);
             }
         }
         for file in files {
@@ -217,7 +203,7 @@ mod tests {
     #[test]
     fn a_file_that_cannot_be_read_is_refused_with_the_cause() {
         let json = json();
-        let wide = utf16(&json, u16::to_le_bytes);
+        let wide = utf16(&format!("\u{feff}{json}"), u16::to_le_bytes);
         for (file, cause) in [
             (format!("{YAML}{YAML}").into_bytes(), JOINED),
             (format!("{YAML}---\n{YAML}").into(), JOINED),
@@ -226,11 +212,11 @@ mod tests {
             (format!("{YAML}{json}").into(), JOINED),
             (format!("{json}\u{feff}{json}").into(), JOINED),
             (format!("left out 1 ephemeral node\n{json}").into(), "text comes before"),
-            (YAML.replace(' ', "\u{a0}").into(), "no-break space"),
             (json[..20].into(), "cut off"),
-            (wide[..21].into(), "cut off"),
-            ([json.as_bytes(), &wide].concat(), "different encodings"),
-            (b"root: /a\rnodes: [{path: /a, data: caf\xe9}]".into(), "line 2 is not UTF-8"),
+            (wide[..21].into(), "not valid UTF-16"),
+            (wide[2..].into(), "without a byte order mark"),
+            ([json.as_bytes(), &wide].concat(), "zero bytes"),
+            (b"root: /a\rnodes: [{path: /a, data: caf\xe9}]".into(), "not valid UTF-8"),
             ("\u{feff}\r\n".into(), "it is empty"),
             ("root: /a\nnodes: [{path: /a, data: secret, data: b}]".into(), "duplicate"),
         ] {

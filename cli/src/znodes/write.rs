@@ -11,7 +11,7 @@ use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 use super::acl::{Entries, expect_hashes};
 use super::{in_session, input, path_to_change, wrong_answer};
 use crate::exit::Exit;
-use crate::output::{self, Format};
+use crate::output::Format;
 use crate::reach::Target;
 use crate::reach::session::{Answer, Session, refused};
 
@@ -57,10 +57,7 @@ impl Set {
         let (path, what) = (&self.path, format!("write {}", self.path));
         let version = self.if_version.unwrap_or(ANY_VERSION);
         let acl = Entries::joined(&self.acl);
-        // Scripts that were written for 0.1.0 must not fail.
-        if let Err(problem) = expect_hashes(&acl) {
-            output::note(&format!("warning: {problem:#}"));
-        }
+        expect_hashes(&acl)?;
         session.expect_fits(&what, &set_data(path, data.clone(), version)).await?;
         match replace_data(session, path, data.clone(), version, &acl).await? {
             Ok(Response::Stat(stat)) => {

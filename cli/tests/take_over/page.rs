@@ -55,7 +55,7 @@ fn the_checklist_moves_nodes_and_sessions_and_an_export_leads_back() -> Result<(
     scene.wait_for("problem", "null")?;
 
     scene.new.iter_mut().rev().try_for_each(Server::shut_down)?;
-    scene.expect("zkd export --data-dir /var/lib/zkd --to back", 0, "")?;
+    scene.expect("zkd export --data-dir /var/lib/zkd --to back --accept-missing-writes", 0, "")?;
     let mut back = Server::alone(
         java("e2e/java")?.command(QUORUM_PEER),
         &scene.file("back"),

@@ -136,7 +136,7 @@ fn zke_commands_work_with_apache_zookeeper() -> Result<()> {
     )?;
     servers.start_all()?;
     let shell = Shell::new("", &format!("--hosts {}", servers.hosts()))?;
-    shell.expect("zke status", &["is healthy", "standalone", " 3.9.5 ", "5 znodes"])?;
+    shell.expect("zke status", &["is healthy", "standalone", " 3.9.6 ", "5 znodes"])?;
     shell.use_znodes()?;
     jobs::run_all(&shell)?;
     log_in_with_sasl(&shell, "zke")?;
@@ -151,6 +151,8 @@ fn zke_commands_work_with_apache_zookeeper() -> Result<()> {
 
 fn with_sasl(mut command: Vec<String>, shell: &Shell) -> Result<Vec<String>> {
     shell.write("jaas.conf", JAAS)?;
+    // In FIPS mode, which is its default, ZooKeeper refuses DIGEST-MD5.
+    command.insert(1, "-Dzookeeper.fips-mode=false".to_owned());
     command
         .insert(1, format!("-Djava.security.auth.login.config={}/jaas.conf", shell.folder.path().display()));
     command.insert(

@@ -96,6 +96,12 @@ pub fn slow(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
     Ok(build(checkout, "testing/bench/delay", &["./slow".to_owned()], &[], step, progress)?.join("slow"))
 }
 
+/// Builds the client whose watches are refused unless it exists, and returns the program.
+pub fn refused_client(checkout: &Checkout, progress: &Progress) -> Result<PathBuf> {
+    let step = "build a client in Go (once per machine)";
+    Ok(build(checkout, "e2e/go", &["./refused".to_owned()], &[], step, progress)?.join("refused"))
+}
+
 /// Builds all programs that only tests need.
 pub fn for_tests(checkout: &Checkout, progress: &Progress) -> Result<()> {
     [resizer, cert_manager, firewall].iter().try_for_each(|build| build(checkout, progress).map(drop))

@@ -61,3 +61,24 @@ fn the_services_have_the_labels_of_bitnamis_chart() -> Result<()> {
     ensure!(found == expected, "{found:#}");
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn a_configuration_in_a_file_is_refused_before_a_pod_restarts() -> Result<()> {
+    let mount = "extraVolumes[0].name=own,extraVolumeMounts[0].name=own,extraVolumeMounts[0].mountPath";
+    for (values, is_refused) in [
+        (format!("{mount}=/opt/bitnami/zookeeper/conf/zoo.cfg"), true),
+        (format!("{mount}=/opt/bitnami/zookeeper/conf/"), true),
+        (format!("{mount}=/opt/bitnami/zookeeper/conf/java.env"), true),
+        (format!("{mount}=/conf/zoo.cfg"), true),
+        (format!("{mount}=/opt/bitnami/zookeeper/conf/logback.xml"), false),
+        ("extraEnvVars[0].name=ZOOCFGDIR,extraEnvVars[0].value=/own".to_owned(), true),
+        ("extraEnvVars[0].name=ZOO_ENABLE_AUTH_FILE,extraEnvVars[0].value=/own".to_owned(), true),
+        ("extraEnvVars[0].name=ZOO_HEAP_SIZE_FILE,extraEnvVars[0].value=/own".to_owned(), false),
+    ] {
+        let refusal = render(&["--set", &values]).err().map(|error| format!("{error:#}"));
+        ensure!(refusal.is_some() == is_refused, "{values}: {refusal:?}");
+        ensure!(refusal.iter().all(|it| it.contains("which the chart cannot read")), "{refusal:?}");
+    }
+    Ok(())
+}

@@ -8,9 +8,11 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use zke_e2e::backups::{claim, ended};
 use zke_e2e::document::typed;
-use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images};
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images, manifest, uids};
 use zke_e2e::image::Image;
+use zke_e2e::rules::{Rule, Rules};
 use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
 use zke_releases::{LATEST, RELEASES, Release, history};
@@ -18,6 +20,8 @@ use zke_releases::{LATEST, RELEASES, Release, history};
 use crate::life::NAME;
 
 const PRESENT_VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The claim for backups.
+const BACKUPS: &str = "backups";
 
 #[test]
 #[ignore = "needs the local cluster and the Git history: cargo xtask test --only upgrade"]
@@ -26,33 +30,38 @@ fn an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load() -> Re
         LATEST.version != PRESENT_VERSION,
         "{PRESENT_VERSION} is released: raise the version in Cargo.toml"
     );
-    upgrade_from(LATEST, "from-release")
+    with_release(&Scenario::open("from-release")?, LATEST, upgrade)
 }
 
 /// This release has a lower apply level, and its operator wrote other objects.
 #[test]
 #[ignore = "needs the local cluster and the Git history: cargo xtask test --only old-upgrade"]
-fn an_ensemble_of_0_1_0_is_upgraded_and_reverted_under_load() -> Result<()> {
-    upgrade_from(RELEASES[1], "from-old-release")
+fn an_ensemble_of_0_1_0_is_refused_and_upgraded_with_a_full_stop() -> Result<()> {
+    let rules = Rules::for_ensembles(&[3, 1]).except(Rule::Label, "0.1.0 does not label all of its objects");
+    with_release(&Scenario::under("from-old-release", rules)?, RELEASES[1], full_stop)
 }
 
-fn upgrade_from(release: Release, namespace: &str) -> Result<()> {
-    let scenario = Scenario::open(namespace)?;
+/// Runs a test that begins with the operator of a release.
+fn with_release(
+    scenario: &Scenario,
+    release: Release,
+    test: fn(&Scenario, Release) -> Result<()>,
+) -> Result<()> {
     let programs = history::programs(release.commit, release.build)?;
     for program in ["zkd", "zke-operator"] {
         scenario
             .cluster
             .import(&Image::of_program(&image(program, release.version), &programs.join(program))?)?;
     }
-    upgrade(&scenario, release).inspect_err(|_| {
-        if let Err(error) = install_operator(&scenario, scenario.checkout.root(), PRESENT_VERSION) {
+    let installed = install_operator(scenario, &history::sources(release.commit)?, release.version);
+    installed.and_then(|()| test(scenario, release)).inspect_err(|_| {
+        if let Err(error) = install_operator(scenario, scenario.checkout.root(), PRESENT_VERSION) {
             eprintln!("cannot install the present operator again; run `cargo xtask down`: {error:#}");
         }
     })
 }
 
 fn upgrade(scenario: &Scenario, release: Release) -> Result<()> {
-    install_operator(scenario, &history::sources(release.commit)?, release.version)?;
     // The spec names no version, so the new operator must not replace it with its own.
     let ensemble = Ensemble::create(scenario, NAME, 3)?;
     wait_for_version(&ensemble, release.version)?;
@@ -76,9 +85,105 @@ fn upgrade(scenario: &Scenario, release: Release) -> Result<()> {
         ensure!(status["applyLevel"] == level, "the apply level is no longer {level}: {status:#}");
         writer.wait_for_writes(20)?;
     }
+    // For 0.6.0: it stored lines that Curator cannot read, with client addresses.
+    let lines = typed(scenario, &format!("zke -n {} get /zookeeper/config", scenario.namespace))?;
+    ensure!(lines.matches(":2888:3888:participant\n").count() == 3, "{lines}");
     writer
         .report(&format!("an upgrade from {}, reverted and repeated", release.version), begun.elapsed())
         .map(drop)
+}
+
+fn full_stop(scenario: &Scenario, release: Release) -> Result<()> {
+    claim(scenario, BACKUPS, "300Mi")?;
+    let ensemble = Ensemble::create(scenario, NAME, 3)?;
+    wait_for_version(&ensemble, release.version)?;
+    let mut writer = ensemble.start_writer("/early")?;
+    writer.wait_for_writes(40)?;
+    // The next writer replaces the journal.
+    let early = scenario.fresh_file("early-journal")?;
+    std::fs::copy(writer.finish()?, &early)?;
+    let destination = json!({"persistentVolumeClaim": {"claimName": BACKUPS}});
+    let spec = json!({
+        "ensembleRef": {"name": NAME}, "schedule": "0 0 1 1 *", "immediate": true,
+        "retention": {"keepLast": 10}, "template": {"destination": destination},
+    });
+    let mut schedule = object("ZkBackupSchedule", "regular", spec);
+    scenario.apply(&schedule)?;
+    let first = scheduled_backup(scenario, None)?;
+    let mut writer = ensemble.start_writer("/load")?;
+    writer.wait_for_writes(40)?;
+    let (before, claims) = (processes(&ensemble)?, claim_uids(scenario)?);
+
+    // The members serve and are backed up, but no change of the spec reaches them.
+    install_operator(scenario, scenario.checkout.root(), PRESENT_VERSION)?;
+    expect_refusal(&ensemble, &json!({"progressDeadlineSeconds": 601}))?;
+    let policy = json!({"snapshotBefore": "VersionChange"});
+    expect_refusal(&ensemble, &json!({"version": PRESENT_VERSION, "updatePolicy": policy}))?;
+    scenario.apply(&object(
+        "ZkBackup",
+        "last",
+        json!({"ensembleRef": {"name": NAME}, "destination": destination}),
+    ))?;
+    expect_backup(scenario, "last", release.version)?;
+    expect_refusal(&ensemble, &json!({"version": null, "updatePolicy": {"snapshotBefore": null}}))?;
+    writer.wait_for_writes(20)?;
+    let load = writer.finish()?;
+    ensure!(processes(&ensemble)? == before, "the operator restarted a member that is too old");
+
+    ensemble.patch(&json!({"spec": {"hibernate": true}}))?;
+    ensemble.wait_for_status("the hibernation", |status| status["phase"] == "Hibernated")?;
+    ensemble.patch(&json!({"spec": {"version": PRESENT_VERSION}}))?;
+    ensemble.patch(&json!({"spec": {"hibernate": false}}))?;
+    wait_for_version(&ensemble, PRESENT_VERSION)?;
+    ensure!(claim_uids(scenario)? == claims, "a claim was replaced");
+    ensemble.verify("/early", &early)?;
+    ensemble.verify("/load", &load)?;
+
+    // The old backup is restored into the present version, and the schedule continues.
+    expect_backup(scenario, &first, release.version)?;
+    let mut copy = manifest("copy", 1);
+    copy["spec"]["bootstrap"] = json!({"restore": {"backupRef": {"name": first}}});
+    let copy = Ensemble::of_manifest(scenario, &copy)?;
+    ensure!(images(&copy.pods()?) == [image("zkd", PRESENT_VERSION)], "the copy has another version");
+    copy.verify("/early", &early)?;
+    schedule["spec"]["schedule"] = json!("* * * * *");
+    scenario.apply(&schedule)?;
+    expect_backup(scenario, &scheduled_backup(scenario, Some(&first))?, PRESENT_VERSION)
+}
+
+/// Changes the spec, and waits until the operator has refused the members for that spec.
+fn expect_refusal(ensemble: &Ensemble<'_>, spec: &Value) -> Result<()> {
+    ensemble.patch(&json!({"spec": spec}))?;
+    let generation = ensemble.object()?["metadata"]["generation"].take();
+    ensemble.wait_for_status("the new spec", |status| status["observedGeneration"] == generation)?;
+    let message = ensemble.wait_for_reason("Stalled", "VersionTooOld")?;
+    ensure!(message.contains("install the operator") && message.contains("full stop"), "{message}");
+    Ok(())
+}
+
+/// Waits until the last good backup of the schedule is another one than `known`. Returns its name.
+fn scheduled_backup(scenario: &Scenario, known: Option<&str>) -> Result<String> {
+    wait_for("a backup of the schedule", READY_LIMIT, || {
+        let status = scenario.get("zkbackupschedules/regular")?["status"].take();
+        let last = status["lastSuccessfulBackup"].as_str();
+        ensure!(last.is_some() && last != known, "{status:#}");
+        Ok(last.map(str::to_owned))
+    })
+}
+
+/// Expects that a backup succeeds with the server of this version.
+fn expect_backup(scenario: &Scenario, name: &str, version: &str) -> Result<()> {
+    let status = ended(scenario, &format!("zkbackups/{name}"))?["status"].take();
+    ensure!(status["phase"] == "Succeeded" && status["artifact"]["serverVersion"] == version, "{status:#}");
+    Ok(())
+}
+
+fn claim_uids(scenario: &Scenario) -> Result<Vec<(String, String)>> {
+    Ok(uids(scenario.get("persistentvolumeclaims")?["items"].as_array().map_or(&[], Vec::as_slice)))
+}
+
+fn object(kind: &str, name: &str, spec: Value) -> Value {
+    json!({"apiVersion": "zkensemble.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec})
 }
 
 /// Changes the Helm release to the chart in `sources`, and waits until only operators of this version exist.

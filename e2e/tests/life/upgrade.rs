@@ -11,7 +11,8 @@ use zke_e2e::scenario::Scenario;
 use crate::life::member::Member;
 use crate::life::{NAME, previous};
 
-const OLD_VERSION: &str = "0.0.5";
+/// For 0.6.0: a version before the present one that the operator runs.
+const OLD_VERSION: &str = "0.6.99";
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]

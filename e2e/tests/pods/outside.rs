@@ -7,17 +7,16 @@ use serde_json::json;
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest, uids};
 use zke_e2e::scenario::Scenario;
-use zke_kit::java::Java;
-use zke_kit::process::Running;
-use zke_kit::program::Program;
-use zke_kit::progress::Progress;
 use zke_kit::wait::wait_for;
+
+use crate::applications::Application;
+use crate::applications::curator::Outside;
+use crate::applications::host::Host;
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_client_outside_keeps_its_session_during_an_update() -> Result<()> {
     let scenario = Scenario::open("outside")?;
-    let java = Java::build(&scenario.checkout.path("e2e/java"), &Progress::default())?;
     let mut object = manifest("zk", 3);
     // Kubernetes assigns the lowest node ports only on request.
     object["spec"]["services"] = json!({"client": {"type": "NodePort", "nodePort": 30021, "tlsNodePort": 30022, "externalTrafficPolicy": "Local"}});
@@ -33,24 +32,12 @@ fn a_client_outside_keeps_its_session_during_an_update() -> Result<()> {
     let list = format!("zke --hosts {secure} --ca '{}' ls /", ca.display());
     wait_for("a verified connection", READY_LIMIT, || typed(&scenario, &list).map(Some))?;
 
-    let (command, log) = (java.command("dev.zkensemble.e2e.Outside"), scenario.fresh_file("curator.log")?);
-    let _client = Running(Program::new(&command[0]).args(&command[1..]).arg(plain).spawn(&log)?);
-    let next_write = || {
-        let seen = fs::read_to_string(&log)?.lines().count();
-        wait_for("a write of Curator", READY_LIMIT, || {
-            Ok(fs::read_to_string(&log)?
-                .lines()
-                .skip(seen)
-                .find(|line| line.starts_with("wrote "))
-                .map(str::to_owned))
-        })
-    };
-    let (first, pods) = (next_write()?, uids(&ensemble.pods()?));
-    ensure!(first.ends_with(plain), "{first}");
+    let (mut client, pods) =
+        (Outside::start(&Host::new(&scenario, &[])?, &[], plain)?, uids(&ensemble.pods()?));
     ensemble.patch(&json!({"spec": {"podTemplate": {"metadata": {"labels": {"updated": "yes"}}}}}))?;
     ensemble.wait_until_ready()?;
     ensure!(uids(&ensemble.pods()?).iter().all(|pod| !pods.contains(pod)), "a member was not restarted");
-    assert_eq!(next_write()?, first);
+    client.works("update")?;
 
     // A change of the storage needs a new StatefulSet. A certificate that lost an address in between would be a new one.
     let certificate = || anyhow::Ok(scenario.get("secrets/zk-access")?["data"]["tls.crt"].take());

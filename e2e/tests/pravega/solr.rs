@@ -1,22 +1,15 @@
 //! A real SolrCloud keeps running while its real ZooKeeper, with the objects of pravega's operator, is replaced.
 
 use anyhow::{Result, ensure};
-use serde_json::{Value, json};
-use zke_e2e::clients::PYTHON;
-use zke_e2e::ensemble::READY_LIMIT;
+use serde_json::json;
 use zke_e2e::old_servers::{IMAGE, OldServers};
 use zke_e2e::rules::{LARGE_MIB, Rules, SMALL_MIB};
-use zke_e2e::scenario::{Scenario, python_pod_spec};
-use zke_kit::wait::wait_for;
+use zke_e2e::scenario::Scenario;
 
+use crate::applications::solr::{solr, with_client};
 use crate::pravega::{NAME, delete_all, follow, wait_until_ready, with_controller};
 
 const JAVA_OPTIONS: [&str; 2] = ["-Xmx400m", "-DwaitForZk=180"];
-const GET: &str = "
-import sys
-from urllib.request import Request, urlopen
-request = Request('http://127.0.0.1:8983/solr/' + sys.argv[1], sys.argv[2].encode() or None, {'Content-Type': 'application/json'})
-print(urlopen(request).read().decode())";
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --only pravega"]
@@ -29,12 +22,7 @@ fn solr_keeps_its_collections_and_its_connection_string() -> Result<()> {
         start_as_pravega(scenario, &old)?;
         cluster["metadata"]["finalizers"] = json!(["cleanUpZookeeperPVC"]);
         scenario.apply(&cluster)?;
-        let mut pod = old.pod("SolrNode", &JAVA_OPTIONS);
-        pod["containers"] = json!([
-            pod["containers"][0],
-            python_pod_spec(&["-c", "import time; time.sleep(1e6)"])["containers"][0]
-        ]);
-        pod["restartPolicy"] = json!("Never");
+        let pod = with_client(old.pod("SolrNode", &JAVA_OPTIONS));
         scenario
             .apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "solr"}, "spec": pod}))?;
         solr(scenario, "admin/collections?action=CREATE&name=before&numShards=2", "")?;
@@ -62,26 +50,6 @@ fn solr_keeps_its_collections_and_its_connection_string() -> Result<()> {
         delete_all(scenario, 3)?;
         ensure!(old_claims()? == before, "the old claims have changed");
         Ok(())
-    })
-}
-
-/// Repeats a request until Solr accepts it.
-fn solr(scenario: &Scenario, request: &str, body: &str) -> Result<Value> {
-    wait_for(request, READY_LIMIT, || {
-        let exec = [
-            "--namespace",
-            &scenario.namespace,
-            "exec",
-            "solr",
-            "--container=python",
-            "--",
-            PYTHON,
-            "-c",
-            GET,
-            request,
-            body,
-        ];
-        Ok(Some(serde_json::from_str(&scenario.kubectl.call(exec).output()?)?))
     })
 }
 

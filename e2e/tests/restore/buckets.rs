@@ -146,23 +146,23 @@ fn the_backup_before_an_upgrade_restores_the_image_and_the_user_of_the_original(
     let scenario = Scenario::under("before-upgrade", Rules::for_ensembles(&[1]))?;
     zke_e2e::backups::claim(&scenario, "backups", "300Mi")?;
     let ours = format!("ghcr.io/zkensemble/zkd:{}", env!("CARGO_PKG_VERSION"));
-    for version in ["0.2.7", "0.2.8"] {
+    for version in ["0.99.5", "0.99.6"] {
         scenario.cluster.tag(&ours, &format!("mirror.example/zkd:{version}"))?;
     }
     let mut original = manifest("zk", 1);
     let spec = &mut original["spec"];
-    (spec["version"], spec["image"]) = (json!("0.2.7"), json!({"repository": "mirror.example/zkd"}));
+    (spec["version"], spec["image"]) = (json!("0.99.5"), json!({"repository": "mirror.example/zkd"}));
     spec["podTemplate"] =
         json!({"spec": {"securityContext": {"runAsUser": 4711, "runAsGroup": 4711, "fsGroup": 4711}}});
     spec["updatePolicy"]["snapshotBefore"] = json!("VersionChange");
     spec["updatePolicy"]["snapshotDestination"] = json!({"persistentVolumeClaim": {"claimName": "backups"}});
     let ensemble = Ensemble::of_manifest(&scenario, &original)?;
     zke(&scenario, "create /orders paid")?;
-    ensemble.patch(&json!({"spec": {"version": "0.2.8"}}))?;
+    ensemble.patch(&json!({"spec": {"version": "0.99.6"}}))?;
     ensemble.wait_until_ready()?;
     let made = scenario.get("zkbackups")?["items"][0].take();
     ensure!(
-        made["status"]["phase"] == "Succeeded" && text(&made["status"]["image"]).ends_with(":0.2.7"),
+        made["status"]["phase"] == "Succeeded" && text(&made["status"]["image"]).ends_with(":0.99.5"),
         "{made:#}"
     );
 

@@ -14,6 +14,9 @@ use zke_kit::program::Program;
 use zke_kit::progress::Progress;
 use zke_kit::wait::wait_for;
 
+/// The folder in which the manual mounts a Secret.
+pub const MOUNT: &str = "/etc/zookeeper";
+
 /// A copy of a Secret, as a pod would mount it.
 pub struct Mounted(PathBuf);
 
@@ -36,6 +39,24 @@ impl Mounted {
 
     pub fn text(&self, key: &str) -> Result<String> {
         Ok(fs::read_to_string(self.file(key))?)
+    }
+
+    /// Replaces the folder in which the manual mounts a Secret with this copy.
+    pub fn here(&self, text: &str) -> String {
+        text.replace(MOUNT, &self.0.to_string_lossy())
+    }
+
+    /// The manual's system properties for this kind of user, as options for Java in a pod.
+    pub fn java_options(&self, scenario: &Scenario) -> Result<Vec<String>> {
+        let page = document::read(scenario, crate::security::PAGE)?;
+        let properties =
+            blocks(section(&page, crate::security::FIRST_SECTION).unwrap_or_default(), "properties")
+                .join("\n");
+        let applies = |line: &&str| {
+            line.split_once('=')
+                .is_some_and(|(_, value)| !value.starts_with('/') || Path::new(&self.here(value)).exists())
+        };
+        Ok(properties.lines().filter(applies).map(|line| format!("-D{line}")).collect())
     }
 }
 
@@ -87,17 +108,10 @@ pub fn java(scenario: &Scenario, ensemble: &Ensemble<'_>, secret: &Mounted, type
         addresses.split(',').zip(hosts.split(',')).map(|(address, host)| format!("{address} {host}\n"));
     let dns = scenario.file("hosts");
     fs::write(&dns, lines.collect::<String>().replace(":2181", "").replace(":2281", ""))?;
-    let page = document::read(scenario, crate::security::PAGE)?;
-    let properties =
-        blocks(section(&page, crate::security::FIRST_SECTION).unwrap_or_default(), "properties").join("\n");
-    let properties = properties.replace("/etc/zookeeper", &secret.0.to_string_lossy());
-    let applies = |line: &&str| {
-        line.split_once('=').is_some_and(|(_, value)| !value.starts_with('/') || Path::new(value).exists())
-    };
     let project = Java::build(&scenario.checkout.path("e2e/java"), &Progress::default())?;
     Program::new("java")
         .arg(format!("-Djdk.net.hosts.file={}", dns.display()))
-        .args(properties.lines().filter(applies).map(|line| format!("-D{line}")))
+        .args(secret.java_options(scenario)?.iter().map(|option| secret.here(option)))
         .args(&project.command("org.apache.zookeeper.ZooKeeperMain")[1..])
         .args(["-timeout", "120000", "-waitforconnection", "-server", &hosts])
         .input(format!("{typed}\nquit\n"))

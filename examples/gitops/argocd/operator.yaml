@@ -7,7 +7,7 @@ spec:
   project: default
   source:
     repoURL: oci://registry.example.com/zkensemble/charts/zke-operator
-    targetRevision: 0.6.0
+    targetRevision: 0.7.0
     path: .
     helm:
       valuesObject:

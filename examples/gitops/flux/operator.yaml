@@ -6,7 +6,7 @@ metadata:
 spec:
   url: oci://registry.example.com/zkensemble/charts/zke-operator
   insecure: false
-  ref: {tag: 0.6.0}
+  ref: {tag: 0.7.0}
   layerSelector: {mediaType: application/vnd.cncf.helm.chart.content.v1.tar+gzip, operation: copy}
   interval: 10m
 ---

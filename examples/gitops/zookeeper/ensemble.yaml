@@ -5,7 +5,7 @@ metadata:
   name: main
 spec:
   replicas: 3
-  version: 0.6.0
+  version: 0.7.0
   storage: {size: 4Gi}
   tls:
     client: {mode: Required}

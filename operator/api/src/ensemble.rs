@@ -103,7 +103,7 @@ pub struct ZkEnsembleSpec {
     ))]
     pub replicas: u32,
 
-    /// Version of zkd, not of ZooKeeper, for example 0.4.2. When absent, an existing ensemble keeps its version, and a
+    /// Version of zkd, not of ZooKeeper, for example 0.7.0. When absent, an existing ensemble keeps its version, and a
     /// new ensemble gets the version of the operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]

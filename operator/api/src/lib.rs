@@ -3,7 +3,8 @@
 //! `crds/*.yaml` is generated from this crate ([`render`]) and never edited by hand. Rules that the API server can
 //! check by itself are in the schema, as CEL rules whose messages say what to do. The operator checks the rest
 //! (Secrets, live state) and reports it in a condition. Defaults that will never change are in the schema; the operator
-//! resolves the others in memory. This crate makes no calls. Its only decisions are those in [`safety`].
+//! resolves the others in memory. This crate makes no calls. Its only decisions are those in [`safety`]
+//! and [`version`].
 
 mod backups;
 pub mod client_error;
@@ -12,6 +13,7 @@ mod ensemble;
 mod recovery;
 mod schema;
 mod user;
+pub mod version;
 
 pub use backups::archive::{StoredArchive, Unresolved};
 pub use backups::backup::{
@@ -56,7 +58,9 @@ pub use ensemble::policy::{
 pub use ensemble::request;
 pub use ensemble::resources::Resources;
 pub use ensemble::server::{Console, FourLetterWord, Limits, LogFormat, LogLevel, Logging, Server, Session};
-pub use ensemble::services::{ClientService, ClientServiceType, ExternalEndpoint, Services, TrafficPolicy};
+pub use ensemble::services::{
+    ClientService, ClientServiceType, ExternalEndpoint, Services, TrafficDistribution, TrafficPolicy,
+};
 pub use ensemble::status::{
     Endpoints, Expectation, LastBackup, MemberRole, MemberState, MemberStatus, OperationStatus,
     RejectedTemplate, RemovalStatus, TemplateStatus, UpgradeStatus, ZkEnsembleStatus,

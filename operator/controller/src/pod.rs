@@ -23,8 +23,7 @@ use crate::pod::zoo_cfg::ZooCfg;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Template {
-    /// The digest of the spec fields that affect the pods. For a template of release 0.1, it is the mark of that
-    /// release.
+    /// The digest of the spec fields that affect the pods.
     pub spec_digest: String,
     pub pods: PodTemplateSpec,
     pub zoo_cfg: ZooCfg,

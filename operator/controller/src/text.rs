@@ -10,8 +10,7 @@ pub const LENGTH_MAX: usize = 400;
 /// Returns a digest of 16 hex digits.
 pub fn digest(value: &impl Serialize) -> String {
     let json = serde_json::to_vec(value).expect("a template is plain data");
-    let digest = Sha256::digest(json);
-    digest.iter().take(8).fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"))
+    hex::encode(&Sha256::digest(json)[..8])
 }
 
 /// Returns a number with its noun, for example "1 member" or "3 members".

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::converge::mark_as_used;
 use crate::{
-    Claim, Decision, JobState, MemberId, ORDINALS_MAX, Observed, Operation, OperationKind, Reason, Step,
+    Claim, Decision, History, JobState, MemberId, ORDINALS_MAX, Observed, Operation, OperationKind, Reason,
+    Step, newest_first,
 };
 
 /// The state of a move, until the ensemble has served clients.
@@ -48,7 +49,7 @@ pub enum ChartClaims {
     Moved,
 }
 
-/// The end of the log on one claim of the chart.
+/// The end of the log on one claim of the chart. A claim with a conflicting history has none, because its check fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChartLog {
     pub ensemble: String,
@@ -69,7 +70,8 @@ pub fn newest_log<K: Copy>(logs: &[(K, ChartLog)]) -> Result<(K, &ChartLog), NoN
     let mut ensembles: BTreeMap<&str, Vec<&(K, ChartLog)>> = BTreeMap::new();
     logs.iter().for_each(|found| ensembles.entry(&found.1.ensemble).or_default().push(found));
     let mut winners = ensembles.into_values().filter_map(|claims| {
-        let (claim, newest) = claims.iter().max_by_key(|(_, it)| (it.log.term, it.log.index))?;
+        let claims = newest_first(claims, |(_, it)| it.log.rank(History::Shared));
+        let (claim, newest) = *claims.first()?;
         newest.is_majority(claims.iter().map(|(_, it)| it)).then_some((*claim, newest))
     });
     match (winners.next(), winners.next()) {

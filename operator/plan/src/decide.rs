@@ -26,6 +26,9 @@ pub fn plan(observed: &Observed, desired: &Desired, operation: Option<&Operation
     if desired.hibernate {
         return hibernate(observed, operation);
     }
+    if let Some(version) = &observed.too_old {
+        return Decision::Wait(Reason::VersionTooOld { version: version.clone() });
+    }
     let Some(from) = &observed.chart else { return decide(observed, desired, operation) };
     chart::hold(observed, from, operation)
         .unwrap_or_else(|| chart::complete(observed, from, decide(observed, desired, operation)))

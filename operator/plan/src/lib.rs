@@ -20,6 +20,7 @@
 //!   consent;
 //! - an ensemble that asks for the latest backup begins empty only after a search has proven that there is none;
 //! - after a move from the chart, clients are accepted only when no quorum of the chart can start again;
+//! - an ensemble of a version that is too old gets no step, except those of a hibernation;
 //! - it never guesses: if something is not known, it returns a [`Reason`] to wait (I9).
 //!
 //! Requirements for the controller:
@@ -42,6 +43,7 @@ mod fault;
 mod hibernate;
 mod ids;
 mod leaderless;
+mod newest;
 mod observed;
 mod operation;
 mod parts;
@@ -63,6 +65,7 @@ pub use cron::{Cron, InvalidCron, time_zone};
 pub use decide::plan;
 pub use fault::{Fault, FaultClocks, LOST_AFTER};
 pub use ids::{EnsembleId, InvalidId, MemberId, Revision};
+pub use newest::{History, LogRank, newest_first};
 pub use observed::{
     Budget, Claim, ClaimRetention, Consent, Desired, Disk, DiskState, Hold, IfNone, InPlace, JobState,
     Leader, Log, Member, NodeState, ORDINALS_MAX, Observed, Pod, PodState, Refusal, ReplacePolicy, Resize,

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::{EnsembleId, Fault, MemberId, Reason, Revision};
+use crate::{EnsembleId, Fault, History, LogRank, MemberId, Reason, Revision, newest_first};
 
 /// The bound of ordinals and of numbers of members. Users can write any number into a name, a StatefulSet or a status,
 /// and each ordinal costs time and memory. A member's ordinal is below 7; the rest is room to clean up the claims of a
@@ -70,6 +70,8 @@ pub struct Observed {
     pub class_missing: bool,
     /// The next apply level, once the period for reverting the update has ended.
     pub due_apply_level: Option<u32>,
+    /// A version of the members or of the spec that the operator does not support.
+    pub too_old: Option<String>,
     /// The logs of the disks that answered.
     pub logs: BTreeMap<u32, Log>,
     /// From the status: the ids that the ensemble had before its recoveries and restores.
@@ -116,11 +118,10 @@ pub struct InPlace {
     /// A request that confirms the present id, has a checked archive, and has not failed. While a restore is prepared,
     /// only its own request counts.
     pub request: Option<RestoreRequest>,
-    /// The safety backup of the restore that is being prepared.
+    /// The safety backup of the restore that is being prepared. It takes its snapshot only after serving has stopped,
+    /// so its pod can start before that.
     pub safety_backup: JobState,
-    /// The safety backup takes its snapshot only after serving has stopped, so its pod can start before that.
-    pub backup_awaits_stop: bool,
-    /// A member reports that it accepts clients. Older versions acknowledge writes for a moment after the leader has stopped.
+    /// A member reports that it accepts clients.
     pub has_ready_member: bool,
     /// The latched operation of a restore has exceeded its time limit.
     pub overdue: bool,
@@ -239,6 +240,9 @@ pub struct Claim {
     /// The history on the volume conflicts with the leader's. It may be the only copy of acknowledged writes, so only a
     /// user's request replaces or deletes this claim.
     pub history_conflict: bool,
+    /// The member reports that the volume may be a restored copy. Until it has caught up, it votes only while all voters
+    /// answer.
+    pub restored_copy: bool,
     /// The claim's phase is `Lost`.
     pub lost: bool,
     /// The operator has no permission to keep the volume when its claim is deleted.
@@ -377,6 +381,13 @@ impl Observed {
         self.claims.get(&ordinal).is_some_and(|claim| claim.history_conflict)
     }
 
+    /// Returns the ordinal and the log of the member with the newest log, among those of `ordinals` that report one.
+    pub(crate) fn newest_log(&self, ordinals: impl Iterator<Item = u32>) -> Option<(u32, &Log)> {
+        let logs = ordinals.filter_map(|ordinal| Some((ordinal, self.logs.get(&ordinal)?)));
+        let rank = |(ordinal, log): &(u32, &Log)| log.rank(History::of(self.has_history_conflict(*ordinal)));
+        newest_first(logs, rank).first().copied()
+    }
+
     /// The ordinals below `replicas` whose process did not answer.
     pub(crate) fn silent(&self, replicas: u32) -> Vec<u32> {
         (0..replicas).filter(|ordinal| !self.disks.contains_key(ordinal)).collect()
@@ -451,6 +462,12 @@ impl Observed {
                 && !self.has_history_conflict(member.ordinal)
                 && disk.is_some_and(|disk| disk.member_id == id && disk.state == DiskState::Member)
         })
+    }
+}
+
+impl Log {
+    pub(crate) fn rank(&self, history: History) -> LogRank {
+        LogRank { history, term: self.term, index: self.index }
     }
 }
 

@@ -42,6 +42,8 @@ pub enum Reason {
     Faulty { ordinal: u32, fault: Fault, replace_after: Option<Duration> },
     /// These members have lost their disks, and the others are not a majority.
     DisksLost { ordinals: Vec<u32> },
+    /// These members are needed for a majority, but are restored copies, and a voter does not answer.
+    VolumesRestored { ordinals: Vec<u32> },
     /// All members are up, but have elected no leader for too long.
     NoMajority,
     /// The disk was removed from the ensemble earlier, and there is no leader that could let it join again.
@@ -54,8 +56,8 @@ pub enum Reason {
     MembersNotFenced { ordinals: Vec<u32> },
     /// A recovery has found no surviving disk.
     NoSurvivor,
-    /// This member has data, but runs a version that neither reports its log nor can recover.
-    VersionTooOld { ordinal: u32 },
+    /// A member runs this version, or the spec asks for it, and the operator does not support it.
+    VersionTooOld { version: String },
     /// A recovery is not needed, because a majority has its data.
     MajorityIntact,
     /// Healthy members have an outdated template, and may not restart now.
@@ -146,6 +148,7 @@ impl Reason {
             Self::Faulty { fault: Fault::NodeGone, .. } => "NodeLost",
             Self::Faulty { fault: Fault::NodeAway | Fault::Maintenance | Fault::Outage, .. } => "NodeAway",
             Self::DisksLost { .. } => "DisksLost",
+            Self::VolumesRestored { .. } => "VolumesRestored",
             Self::NoMajority => "NoMajority",
             Self::DiskRetired { .. } => "DiskRetired",
             Self::VolumeNotKept { .. } => "VolumeNotKept",
@@ -273,8 +276,9 @@ impl fmt::Display for Reason {
                     None => formatter.write_str(", and other volumes have the data of another ensemble")?,
                 }
                 formatter.write_str(
-                    ". The member may be serving that data and accepting writes: stop the clients, then \
-                     delete the claims that do not belong here, or give the ZkEnsemble another name",
+                    ". Give the member its own volume back, delete the claims that do not belong here, or \
+                     give the ZkEnsemble another name. If the member's pod is ready, it serves that data and \
+                     accepts writes: stop the clients first",
                 )
             }
             Self::FormerMajority { ordinals, found } => write!(
@@ -318,6 +322,13 @@ impl fmt::Display for Reason {
                  writes",
                 Pods(ordinals)
             ),
+            Self::VolumesRestored { ordinals } => write!(
+                formatter,
+                "the volumes of {} may be older copies, because their PVCs have changed. Such a member votes \
+                 only after it has caught up, or while all voters answer. Start the missing members. If they \
+                 cannot return, create a ZkRecovery (see docs/tasks/recover.md), which can lose recent writes",
+                Pods(ordinals)
+            ),
             Self::NoMajority => formatter.write_str(
                 "all members are up but elect no leader. First check that they reach each other on TCP port \
                  2888, which a NetworkPolicy can block. If they do, volumes of other members were lost: \
@@ -351,10 +362,9 @@ impl fmt::Display for Reason {
                 "no member has data from which to recover: if the ZkRecovery has spec.survivor, delete it \
                  and create one without that field. Otherwise, create a ZkRestore to continue from a backup",
             ),
-            Self::VersionTooOld { ordinal } => write!(
+            Self::VersionTooOld { version } => write!(
                 formatter,
-                "member {ordinal} has data, but its version of zkd is too old for a recovery. Set \
-                 spec.version to the operator's version, and then delete the pod of this member"
+                "zkd {version} is too old for this operator, so it starts, restarts and repairs no member"
             ),
             Self::MajorityIntact => formatter.write_str(
                 "the operator starts no recovery, because a majority of the members still has its data. \

@@ -7,8 +7,6 @@
 //! A member that answers with a blank disk is not fenced, so its original disk can be mounted again later. If a majority
 //! of the old ensemble returns in this way, it accepts writes. That is reported, and its data is not changed.
 
-use std::cmp::Reverse;
-
 use crate::converge::{finish, mark_claims};
 use crate::decide::{kept_replicas, raise_replicas};
 use crate::leaderless::{has_majority, has_majority_among};
@@ -80,15 +78,14 @@ fn choose_survivor(observed: &Observed, desired: &Desired, replicas: u32, old_id
         .iter()
         .filter(|(_, disk)| disk.state == DiskState::Member && disk.ensemble_id == Some(old_id));
     if let Some((ordinal, _)) = candidates.clone().find(|(ordinal, _)| !observed.logs.contains_key(ordinal)) {
-        return Decision::Wait(Reason::VersionTooOld { ordinal: *ordinal });
+        return Decision::Wait(Reason::PodsPending { ordinals: vec![*ordinal] });
     }
-    let candidates = candidates
-        .filter_map(|(ordinal, disk)| Some((*ordinal, disk.member_id, observed.logs.get(ordinal)?)));
     let may_survive = |ordinal| {
         observed.consent.is_some_and(|consent| consent.survivor.is_none_or(|asked| asked == ordinal))
     };
-    let allowed = candidates.filter(|(ordinal, ..)| may_survive(*ordinal));
-    let Some((_, seed, _)) = allowed.min_by_key(|(.., log)| Reverse((log.term, log.index))) else {
+    let allowed = candidates.map(|(ordinal, _)| *ordinal).filter(|ordinal| may_survive(*ordinal));
+    let survivor = observed.newest_log(allowed).and_then(|(ordinal, _)| observed.disks.get(&ordinal));
+    let Some(&Disk { member_id: seed, .. }) = survivor else {
         return Decision::Wait(Reason::NoSurvivor);
     };
     if has_majority(observed, old_id) == Some(true) {

@@ -1,9 +1,8 @@
 //! Replaces the data of an existing ensemble with an archive, in two operations.
 //!
 //! `PrepareRestore` stops the members from serving, and then waits for a safety backup unless the user has waived it.
-//! Clients are served until the pod of that backup runs, unless its image cannot wait for the stop. The operation
-//! changes no disk, and ends with the old data if anything fails. An ensemble without a majority skips it,
-//! under the rules of a recovery.
+//! Clients are served until the pod of that backup runs. The operation changes no disk, and ends with the old data if
+//! anything fails. An ensemble without a majority skips it, under the rules of a recovery.
 //!
 //! `Restore` begins with a new ensemble id, and is never undone. Disks with an earlier id are set aside, one blank disk
 //! gets the archive, and the others join it. Clients are accepted only after this operation has ended, so it can start
@@ -86,7 +85,6 @@ fn without_majority(
 fn prepare(observed: &Observed, begun: &Operation) -> Decision {
     let in_place = &observed.in_place;
     let skips_backup = in_place.request.is_some_and(|request| request.skips_backup);
-    let starts_early = in_place.backup_awaits_stop && !skips_backup;
     match (observed.leader().map(|leader| leader.serving), in_place.safety_backup) {
         _ if in_place.request.is_none() => end(observed, begun),
         (Some(false), JobState::Succeeded) => take_new_id(observed, begun.replicas, begun.ensemble_id),
@@ -95,10 +93,9 @@ fn prepare(observed: &Observed, begun: &Operation) -> Decision {
         }
         (_, backup) if backup == JobState::Failed || in_place.overdue => end(observed, begun),
         (None, _) => raise_replicas(observed, begun.replicas).unwrap_or(Decision::Wait(Reason::NoLeader)),
-        (Some(true), JobState::Absent) if starts_early => Decision::Act(Step::CreateSafetyBackup),
-        (Some(true), JobState::Waiting) if starts_early => Decision::Wait(Reason::SafetyBackupStarting),
-        (Some(true), JobState::Absent) => Decision::Act(Step::StopServing),
-        (Some(true), JobState::Waiting | JobState::Running) if in_place.backup_awaits_stop => {
+        (Some(true), JobState::Absent) if !skips_backup => Decision::Act(Step::CreateSafetyBackup),
+        (Some(true), JobState::Waiting) if !skips_backup => Decision::Wait(Reason::SafetyBackupStarting),
+        (Some(true), JobState::Absent | JobState::Waiting | JobState::Running) => {
             Decision::Act(Step::StopServing)
         }
         // Members may have served since the snapshot, so it may lack acknowledged writes.

@@ -102,6 +102,10 @@ pub struct StatusResponse {
     /// A list of LeaderChange of src/leader_change.rs as JSON. Empty in a release that does not report them.
     #[prost(string, tag = "50")]
     pub leader_changes: ::prost::alloc::string::String,
+    /// Whether the disk may be a restored copy that has not caught up. It then votes only while all voters answer. False in
+    /// a release that does not report it.
+    #[prost(bool, tag = "51")]
+    pub restored_copy: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

@@ -11,16 +11,20 @@ pub enum NotUtf8 {
     Latin1,
     /// Invalid bytes become U+FFFD, as for JAAS.
     Replace,
+    /// The file is refused, because a guess could change a name or a password.
+    Refuse,
 }
 
 /// Returns the text of a file.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] for an encoding that ZooKeeper cannot read either.
+/// [`io::ErrorKind::InvalidData`] for UTF-16 and UTF-32, which ZooKeeper cannot read either, and for [`NotUtf8::Refuse`].
 pub fn decode(mut bytes: &[u8], not_utf8: NotUtf8) -> io::Result<String> {
-    if let Some(encoding) = wide_encoding(bytes) {
-        let problem = format!("its encoding is {encoding}: save it as UTF-8");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+    let refuse =
+        |problem| Err(io::Error::new(io::ErrorKind::InvalidData, format!("{problem}: save it as UTF-8")));
+    // Only the start counts, because ZooKeeper accepts a zero byte in a comment.
+    if bytes.iter().take(4).any(|byte| *byte == 0) {
+        return refuse("it has zero bytes, like UTF-16 or UTF-32");
     }
     while let [0xef, 0xbb, 0xbf, rest @ ..] = bytes {
         bytes = rest;
@@ -29,22 +33,8 @@ pub fn decode(mut bytes: &[u8], not_utf8: NotUtf8) -> io::Result<String> {
         (Ok(text), _) => text.to_owned(),
         (Err(_), NotUtf8::Latin1) => bytes.iter().copied().map(char::from).collect(),
         (Err(_), NotUtf8::Replace) => String::from_utf8_lossy(bytes).into_owned(),
+        (Err(_), NotUtf8::Refuse) => return refuse("its encoding is Latin-1 or a similar one"),
     })
-}
-
-/// Detects an encoding by its byte order mark, or by the zero bytes of the first two characters.
-fn wide_encoding(bytes: &[u8]) -> Option<&'static str> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..]
-        | [0, 0, 0xfe, 0xff, ..]
-        | [1..=0xff, 0, 0, 0, 1..=0xff, ..]
-        | [0, 0, 0, 1..=0xff, 0, ..] => Some("UTF-32"),
-        [0xff, 0xfe, ..]
-        | [0xfe, 0xff, ..]
-        | [1..=0xff, 0, 1..=0xff, 0, ..]
-        | [0, 1..=0xff, 0, 1..=0xff, ..] => Some("UTF-16"),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ mod layout;
 pub mod limits;
 mod live;
 mod managed;
+pub mod myid;
 pub mod options;
 pub mod properties;
 pub mod secrecy;
@@ -103,8 +104,12 @@ pub struct Config {
     pub min_server_id: Option<u64>,
     /// Whether the file has groups, weights or an oracle. zkd ignores them, but the ZooKeeper that it replaces did not.
     pub has_weights: bool,
-    /// `zke.firstStartNeedsAll`, which the two settings above imply: whether a new ensemble waits for all participants.
+    /// `zke.firstStartNeedsAll`: whether a new ensemble waits for all participants. Always true in the chart and in a swap.
     pub first_start_needs_all: bool,
+    /// `datadir.autocreate`: whether a start creates a missing directory. Always true in a pod, whose volume is mounted.
+    pub creates_directories: bool,
+    /// `db.autocreate`: whether a blank server may begin an empty tree without the file `initialize`. Always true in a pod.
+    pub creates_tree: bool,
     /// `zke.maxStopDelayMs`: the longest time for which a server of the chart delays its stop.
     pub stop_delay_max: Duration,
     /// `zke.adminSocket`: see [`Config::admin_socket`].
@@ -205,13 +210,21 @@ pub enum ConfigError {
     NotGiven,
     #[error("cannot read {}", path.display())]
     Read { path: PathBuf, source: std::io::Error },
-    #[error("cannot read {}: write the N of this server's own server.N line into it", path.display())]
-    ReadMyId { path: PathBuf, source: std::io::Error },
+    #[error("cannot read {}: {advice}", path.display())]
+    ReadMyId { path: PathBuf, advice: &'static str, source: std::io::Error },
     /// An invalid or unsupported line of a file or property of the command line.
     #[error("{origin}: {problem}")]
     Refused { origin: Origin, problem: String },
     #[error("{}: {key} is missing: {advice}", file.display())]
     Missing { file: PathBuf, key: &'static str, advice: &'static str },
+    #[error(
+        "{} is a configuration that the image of ZooKeeper would read, but zkd reads only {}. To use it, mount the same \
+         file at both places. If zkd has already served here, check first that it names the same dataDir and servers. To go on without it, \
+         remove it",
+        file.display(),
+        used.display()
+    )]
+    Unread { file: PathBuf, used: PathBuf },
     /// Options in a script such as `java.env` that are not set in another way.
     #[error("{} sets {keys}, but zkd cannot run this script: set the same in {place}, or remove it from the script", script.display())]
     StartScript { script: PathBuf, keys: String, place: &'static str },

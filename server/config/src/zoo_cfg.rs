@@ -14,9 +14,7 @@ use crate::options::ConnectionThrottle;
 use crate::options::{Options, SessionTimeoutBounds};
 use crate::security::{QuorumTls, Security};
 use crate::settings::{Setting, Settings};
-use crate::{
-    BindRetry, Callers, Config, ConfigError, ConsoleMode, Ensemble, Live, PeerListenConfig, properties,
-};
+use crate::{BindRetry, Callers, Config, ConfigError, ConsoleMode, Ensemble, Live, PeerListenConfig};
 
 /// The networks in which servers may use plain text if there is no `sslQuorum` line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,8 +145,7 @@ fn described_ensemble(
         return Err(last.refused("no server has a vote: make at least one of them a participant"));
     }
     let myid = read_myid()?;
-    // ZooKeeper reads only the first line.
-    let myid = properties::lines(myid.trim()).next().unwrap_or_default().trim();
+    let myid = myid.trim();
     if settings.get("zke.helmChart").map_or(Ok(false), Setting::bool)? {
         servers.extend(ServerId::parse(myid).and_then(|id| unlisted_pod(&servers, id)));
     }
@@ -264,8 +261,13 @@ fn finish(
         _ => settings.take_as(key, Setting::bool).map(Option::unwrap_or_default),
     };
     let (is_in_chart, replaces_zookeeper) = (is_on("zke.helmChart")?, is_on("zke.replaceZooKeeper")?);
-    let first_start_needs_all = is_on("zke.firstStartNeedsAll")? || is_in_chart || replaces_zookeeper;
     let accepts_wrong_digest = is_on("zke.acceptWrongDigest")?;
+    let mut is_off = |key| match ensemble {
+        Ensemble::Managed(_) => Ok(false),
+        _ => settings.take_as(key, Setting::bool).map(|value| value == Some(false) && !is_in_chart),
+    };
+    let first_start_needs_all = !is_off("zke.firstStartNeedsAll")? || replaces_zookeeper;
+    let (creates_directories, creates_tree) = (!is_off("datadir.autocreate")?, !is_off("db.autocreate")?);
     Ok(Config {
         data_dir: directories.data,
         log_dir: directories.log,
@@ -297,6 +299,8 @@ fn finish(
             .iter()
             .any(|key| settings.prefixed(key).next().is_some()),
         first_start_needs_all,
+        creates_directories,
+        creates_tree,
         // Kubernetes kills a pod after 30 seconds by default.
         stop_delay_max: Duration::from_millis(
             settings.take_as("zke.maxStopDelayMs", read_from_zero)?.unwrap_or(20_000).unsigned_abs().into(),

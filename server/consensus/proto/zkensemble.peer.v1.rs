@@ -110,8 +110,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("zkensemble.peer.v1.Peer", "Open"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Succeeds if the member also accepts streams without HTTP/2, on the same port. Members of earlier
-        /// releases do not have this call.
+        /// For 0.6.0: it calls this before it opens a stream without HTTP/2, on the same port.
         pub async fn accepts_frames(
             &mut self,
             request: impl tonic::IntoRequest<super::Nothing>,
@@ -158,8 +157,7 @@ pub mod peer_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::Frame>>,
         ) -> std::result::Result<tonic::Response<Self::OpenStream>, tonic::Status>;
-        /// Succeeds if the member also accepts streams without HTTP/2, on the same port. Members of earlier
-        /// releases do not have this call.
+        /// For 0.6.0: it calls this before it opens a stream without HTTP/2, on the same port.
         async fn accepts_frames(
             &self,
             request: tonic::Request<super::Nothing>,

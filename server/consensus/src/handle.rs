@@ -12,6 +12,7 @@ mod acceptor;
 pub(crate) mod administration;
 pub(crate) mod capture;
 mod chart;
+mod claim;
 mod first_start;
 mod follow;
 mod histories;
@@ -184,6 +185,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     monitors::run(leadership, stalls, is_full),
                     update_addresses(core, addresses),
                     acceptor.raft_thread.run(),
+                    acceptor.follow_claim(),
                 )
             };
             // These futures must be polled in this order and in one task: see `Checks::next`.
@@ -327,9 +329,10 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         self.parts.acceptor.history.record()
     }
 
-    /// Serves no clients while the disk belongs to one of these ensembles. Replaces the list of the previous call.
-    pub fn fence(&self, ensembles: Vec<EnsembleId>) {
-        self.parts.serving.fence(ensembles);
+    /// Serves no clients while the disk belongs to one of the `former` ensembles, or to another one than `expected`.
+    /// Replaces the ids of the previous call.
+    pub fn fence(&self, former: Vec<EnsembleId>, expected: Option<EnsembleId>) {
+        self.parts.serving.fence(former, expected);
     }
 
     /// Waits until the entry at `index` is applied here.

@@ -10,7 +10,10 @@
 //! - Otherwise there is a *dispute*. Both report it and can be backed up, until a quorum decides.
 //!
 //! Without an old disk, only the second case occurs: a leader has all entries that were committed up to its term.
+//!
+//! A member that knows its disk to be a copy does not help to elect such a leader: see [`claim`].
 
+pub(crate) mod claim;
 mod dispute;
 mod entries;
 pub(crate) mod frames;
@@ -25,6 +28,7 @@ use parking_lot::Mutex;
 use zke_storage::{Disk, Entry, HistoryNote, LogId, Payload, StorageError};
 use zke_tree::{Origin, Proposal};
 
+use self::claim::Claim;
 use self::dispute::Dispute;
 use self::entries::Entries;
 use self::outline::{Log, Outline, Sample};
@@ -43,6 +47,7 @@ const READ_BYTES_MAX: usize = 4 << 20;
 type Persist = Box<dyn Fn(&HistoryNote) -> Result<(), StorageError> + Send>;
 
 pub(crate) struct History {
+    pub(crate) claim: Claim,
     member: Arc<Member>,
     replica: Arc<Replica>,
     log: Arc<LogRoom>,
@@ -77,8 +82,10 @@ impl History {
             // The snapshot is newer than the note, or the log is older and has nothing to protect.
             noted = HistoryNote::default();
         }
+        let claim = Claim::open(disk.clone(), worker.clone()).map_err(io::Error::other)?;
         let persist: Persist = Box::new(move |note| note.save(&disk, id));
         Ok(History {
+            claim,
             member,
             replica,
             log,

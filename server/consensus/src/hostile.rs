@@ -15,7 +15,7 @@ use crate::snapshots::transfer_frame::{Answer, Header};
 use crate::transport::link_frame::{FromLeader, ToLeader};
 use crate::transport::peer::Hello;
 use crate::types::RaftVote;
-use crate::types::codec::{self, Decoded};
+use crate::types::codec::{self, DecodeError, Decoded};
 
 /// Decodes the bytes as each kind of message between members. A decoded message must have the same meaning after it is
 /// encoded again.
@@ -39,7 +39,8 @@ pub fn frames(bytes: &[u8]) {
     check_round_trip(&bytes, vote_request, codec::encode_vote_request);
     check_round_trip(&bytes, codec::decode_vote_response::<Tokio>, codec::encode_vote_response);
     check_round_trip(&bytes, codec::decode_transfer::<Tokio>, codec::encode_transfer);
-    check_round_trip(&bytes, Outlined::decode, Outlined::encode::<Tokio>);
+    let outlined = |bytes| Outlined::decode(bytes)?.ok_or(DecodeError { what: "an old answer" });
+    check_round_trip(&bytes, outlined, Outlined::encode::<Tokio>);
     check_round_trip(&bytes, Verdict::decode, Verdict::encode);
     check_round_trip(&bytes, Header::decode, Header::encode);
     check_round_trip(&bytes, Answer::decode, Answer::encode);

@@ -33,7 +33,7 @@ use crate::space::Space;
 use crate::transport::addresses::Addresses;
 use crate::transport::dials::first_answer;
 use crate::transport::link_frame::{FromLeader, ToLeader};
-use crate::transport::peer::{FrameStream, StreamKind, Transport as _};
+use crate::transport::peer::{FrameStream, StreamKind, TOO_OLD, Transport as _};
 use crate::types::PeerNode;
 
 /// The pause after a link has ended. The member that closed it may not have learned of the new leader yet.
@@ -60,8 +60,10 @@ pub(crate) struct LeaderLink<R: AsyncRuntime> {
 struct InFlight {
     barriers: OpenBarriers,
     touches: Touches,
-    /// The last index that the leader has reported as applied. It stays 0 with a leader of an earlier build.
+    /// The last index that the leader has reported as applied.
     leader_applied: u64,
+    /// The leader has granted a lease without the announcement that precedes it in every supported release.
+    is_leader_too_old: bool,
 }
 
 impl<R: AsyncRuntime> LeaderLink<R> {
@@ -79,7 +81,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// Keeps a link to the current leader until the process ends.
     pub(crate) async fn run(&self) {
         let mut touches = Touches::default();
-        let mut logged_refusal = None;
+        let (mut logged_refusal, mut logged_old_leader) = (None, None);
         let mut metrics = self.core.watch_server();
         while !self.core.is_stopping() && self.core.member.takes_part() {
             let Some((leader, address)) = self.leader_address() else {
@@ -96,7 +98,12 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                     touches = in_flight.touches;
                     touches.on_link_lost();
                     self.barriers.add(in_flight.barriers.into_requests());
-                    if leader != self.core.member.id() {
+                    if in_flight.is_leader_too_old {
+                        if logged_old_leader.replace(leader) != Some(leader) {
+                            tracing::error!(%leader, "this member serves no clients under its leader: {TOO_OLD}");
+                        }
+                        R::sleep(REFUSED_INTERVAL).await;
+                    } else if leader != self.core.member.id() {
                         self.hint_election(leader).await;
                     }
                     R::sleep(RELINK_PAUSE).await;
@@ -161,7 +168,12 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     /// Sends and receives on a link until it closes or another member leads.
     async fn drive_link(&self, leader: MemberId, stream: FrameStream, touches: Touches) -> InFlight {
         let FrameStream { outgoing, mut incoming } = stream;
-        let mut in_flight = InFlight { barriers: OpenBarriers::default(), touches, leader_applied: 0 };
+        let mut in_flight = InFlight {
+            barriers: OpenBarriers::default(),
+            touches,
+            leader_applied: 0,
+            is_leader_too_old: false,
+        };
         let mut metrics = self.core.watch_server();
         // The leader may still have the report of an earlier link or process.
         if outgoing.send(self.space.report().encode()).await.is_err() {
@@ -169,7 +181,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         }
         // The first request is sent at once, because a member must not wait for a lease after a failover.
         self.lease_due.notify_one();
-        loop {
+        while !in_flight.is_leader_too_old {
             let frame = tokio::select! {
                 biased;
                 frame = incoming.recv() => match frame {
@@ -204,6 +216,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 return in_flight;
             }
         }
+        in_flight
     }
 
     /// Returns the term in which this member leads, if the link to `leader` is its link to itself.
@@ -227,6 +240,11 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             Ok(FromLeader::BarrierAt { id, index }) => in_flight.barriers.on_answer(id, index),
             Ok(FromLeader::TakesVotes) => in_flight.barriers.leader_takes_votes = true,
             Ok(FromLeader::Applied { index }) => in_flight.leader_applied = index,
+            Ok(FromLeader::LeaseGranted { .. })
+                if leader != self.core.member.id() && !in_flight.barriers.leader_takes_votes =>
+            {
+                in_flight.is_leader_too_old = true;
+            }
             Ok(FromLeader::LeaseGranted { sent_ms }) => {
                 if leader != self.core.member.id() {
                     self.core

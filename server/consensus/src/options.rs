@@ -59,6 +59,8 @@ pub struct Options {
     pub is_in_chart: bool,
     /// Whether a new ensemble waits for all participants, without a time limit.
     pub first_start_needs_all: bool,
+    /// Whether a blank disk may create an empty ensemble. Otherwise it only joins one.
+    pub may_found: bool,
     /// The newest apply level that this member supports. The ensemble uses the newest one that all members support.
     pub newest_apply_level: u32,
     /// The highest level to which this member raises the apply level by itself, while it leads.
@@ -74,8 +76,8 @@ pub enum Configured {
     Nowhere,
     /// The first configuration consists of the servers in a file. Clients can change it.
     ByClients { first: Vec<Server> },
-    /// The configuration follows the membership. Every member serves clients on this port.
-    ByOperator { client_port: u16 },
+    /// The configuration follows the membership.
+    ByOperator,
 }
 
 impl Default for Options {
@@ -99,6 +101,7 @@ impl Default for Options {
             replace_blank_disks: true,
             is_in_chart: false,
             first_start_needs_all: false,
+            may_found: true,
             newest_apply_level: zke_tree::newest_apply_level(),
             apply_level_max: None,
         }

@@ -28,7 +28,7 @@ use zke_net::file_name::shown;
 use self::jaas::JaasError;
 use crate::config::{NOT_A_DIGEST, Sasl, Security, is_digest};
 use crate::files::followed_files::FollowedFiles;
-use crate::files::text_file::{self, BYTE_ORDER_MARK, NotUtf8};
+use crate::files::text_file::{self, NotUtf8};
 use crate::tls::{ClientTls, TlsError};
 
 /// Interval between reads of the files. Kubernetes itself needs up to a minute to show a changed Secret.
@@ -303,16 +303,9 @@ fn read_jaas(path: &Path) -> Result<String, AccessError> {
         .map_err(|source| AccessError::Read { path: path.to_owned(), source })
 }
 
-/// Refuses every other encoding, because a guess could change a name or a password.
 fn read_utf8(path: &Path) -> Result<String, AccessError> {
-    let failed = |source| AccessError::Read { path: path.to_owned(), source };
-    let bytes = std::fs::read(path).map_err(failed)?;
-    let encoding = match str::from_utf8(&bytes) {
-        _ if bytes.contains(&0) => "UTF-16 or UTF-32",
-        Ok(text) => return Ok(text.trim_start_matches(BYTE_ORDER_MARK).to_owned()),
-        Err(_) => "Latin-1 or a similar one",
-    };
-    Err(failed(io::Error::other(format!("its encoding is {encoding}: save it as UTF-8"))))
+    text_file::read(path, NotUtf8::Refuse)
+        .map_err(|source| AccessError::Read { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ mod front;
 mod hand_back;
 mod log_archive;
 mod reset;
-mod socket;
 mod subtree;
 
 use std::path::PathBuf;
@@ -69,12 +68,7 @@ pub(crate) async fn serve(
     resets: mpsc::Sender<Reset>,
 ) -> anyhow::Result<()> {
     let Some(managed) = members.managed() else {
-        let socket = socket::admin_socket(&socket).with_context(|| {
-            format!(
-                "cannot listen on the admin socket {}: name another file with zke.adminSocket",
-                socket.display()
-            )
-        })?;
+        let socket = sockets::admin::listen(&socket)?;
         let service = AdminServer::new(Service {
             disk,
             config_hash: String::new(),
@@ -229,6 +223,7 @@ impl Service {
             leader_changes: serde_json::to_string(&daemon.clients.member.leader_changes())
                 .unwrap_or_default(),
             history_conflict: status.history_conflict,
+            restored_copy: status.restored_copy,
             close_ticket: daemon.insight.close_ticket(),
             last_zxid: u64::try_from(status.last_zxid.0).unwrap_or(0),
             apply_level: status.apply_level,

@@ -10,6 +10,7 @@ mod check;
 pub mod dev;
 mod image_volumes;
 mod official_image;
+mod old_files;
 mod other_images;
 mod server_lists;
 mod start_scripts;
@@ -18,9 +19,9 @@ mod start_scripts;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::env;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 pub use arguments::Arguments;
 pub use arguments::property;
@@ -155,8 +156,16 @@ fn read_text(path: &Path) -> Result<String, ConfigError> {
 }
 
 pub fn read_myid(data_dir: &Path) -> Result<String, ConfigError> {
-    let path = data_dir.join("myid");
-    text_file::read(&path, NotUtf8::Latin1).map_err(|source| ConfigError::ReadMyId { path, source })
+    let path = data_dir.join(myid::FILE);
+    let line = fs::read(&path).and_then(|content| myid::first_line(&content));
+    let advice = match data_dir.try_exists() {
+        Ok(false) => {
+            "its directory does not exist. Check dataDir and its volume. On a new server, create the directory, and \
+             write the N of its server.N line into this file"
+        }
+        _ => "write the N of this server's own server.N line into it",
+    };
+    line.map_err(|source| ConfigError::ReadMyId { path, advice, source })
 }
 
 /// Like [`read_myid`]. Only a file that does not exist is replaced by `default`.

@@ -5,6 +5,7 @@ pub mod cached_stats;
 pub(crate) mod dir_sizes;
 pub(crate) mod history_note;
 pub(crate) mod insight;
+pub(crate) mod keeper_node;
 mod last_writes;
 mod log_archive;
 pub(crate) mod recent;

@@ -5,3 +5,6 @@ pub(crate) mod followed_files;
 pub mod last_backup;
 pub mod text_file;
 pub mod writable;
+
+/// The file that zkd writes first into a `dataDir`, and again at each start: see [`zke_storage::Identity`].
+pub(crate) const IDENTITY: &str = "identity";

@@ -12,7 +12,6 @@ pub mod admin;
 mod chart;
 pub mod config;
 pub mod daemon;
-pub mod existing_data;
 pub mod files;
 pub mod follow;
 #[cfg(any(test, fuzzing))]
@@ -24,3 +23,5 @@ pub mod process;
 pub mod sockets;
 pub mod start;
 pub mod tls;
+pub mod volume;
+pub mod zookeeper;

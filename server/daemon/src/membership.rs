@@ -49,15 +49,11 @@ impl Membership {
     }
 
     /// Returns who maintains the configuration that clients see.
-    pub(crate) fn configured(&self, config: &Config) -> Configured {
+    pub(crate) fn configured(&self) -> Configured {
         match self {
             Membership::Alone => Configured::Nowhere,
             Membership::Servers { servers, .. } => Configured::ByClients { first: servers.clone() },
-            Membership::Managed(_) => {
-                let listen = config.clients.as_ref().or(config.security.secure_clients.as_ref());
-                listen
-                    .map_or(Configured::Nowhere, |listen| Configured::ByOperator { client_port: listen.port })
-            }
+            Membership::Managed(_) => Configured::ByOperator,
         }
     }
 

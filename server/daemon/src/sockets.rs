@@ -1,5 +1,7 @@
 //! Binds listening sockets, with the same choice of addresses as Java.
 
+pub(crate) mod admin;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

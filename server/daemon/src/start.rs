@@ -31,10 +31,7 @@ use crate::access::Access;
 use crate::admin::{self, Disk, Front};
 use crate::chart;
 use crate::config::{Config, Ensemble, Loaded};
-use crate::daemon::{Daemon, briefing, history_note};
-use crate::existing_data::neighbours::Neighbours;
-use crate::existing_data::recovery::finish_recovery;
-use crate::existing_data::{conversion, directories, keeper_node, old_data, swap};
+use crate::daemon::{Daemon, briefing, history_note, keeper_node};
 use crate::follow;
 use crate::membership::{ALONE_NAME, Membership, random_ensemble_id};
 use crate::monitoring::http::HttpPort;
@@ -43,6 +40,9 @@ use crate::ports::{client_ports, listener, peer_port, reconfig_ports};
 use crate::process::shutdown::StopReason;
 use crate::process::workers::{self, Workers};
 use crate::process::{container, logging, readiness, shutdown};
+use crate::volume::prepare::{self, Permit, Prepared, finish_recovery};
+use crate::volume::{conversion, verdict};
+use crate::zookeeper::neighbours::Neighbours;
 
 /// The number of threads for Raft. On one thread, tasks wake each other without a system call. With two threads, a
 /// single write on three members took a tenth more CPU, and was answered in 0.49 ms instead of 0.46. Long tasks run on
@@ -132,7 +132,7 @@ async fn serve(
     // Load these files before the disk is changed, because an error in them needs a manual fix.
     let access =
         Access::load(&config.security).context("cannot read the certificates and users of clients")?;
-    directories::check(&config).context("cannot start this server")?;
+    prepare::judge_unused(&config).context("cannot start this server")?;
     let members = Membership::of(&config);
     let security = members.security().context("cannot use TLS between the servers")?;
     // A socket belongs to the runtime that binds it. Heartbeats must not wait for the runtime of the clients, nor stop
@@ -141,11 +141,10 @@ async fn serve(
     let binding = raft.spawn(async move { bind_peer_port(&own).await });
     let Some(bound) = signalled.run_until_cancelled(binding).await else { return Ok(StopReason::Stopped) };
     let peers = bound.context("cannot open the port for other servers")??;
-    let (disk, log_disk) =
-        open_disks(&config).context("cannot open the data directory").context("cannot start this server")?;
-    let Some(swap) = signalled.run_until_cancelled(swap::open(&config, &disk)).await.transpose()? else {
+    let Some(prepared) = signalled.run_until_cancelled(prepare::open(&config)).await else {
         return Ok(StopReason::Stopped);
     };
+    let Prepared { disk, log_disk, swap, permit } = prepared.context("cannot start this server")?;
     stats.flushes.get_or_init(|| log_disk.flushes());
     let http = HttpPort::loading(config.admin_http.as_ref(), [disk.clone(), log_disk.clone()]).await;
     let mut http = http.context("cannot render the metrics")?;
@@ -156,8 +155,9 @@ async fn serve(
         Ok(()) => {
             let setup =
                 setup(&config, &members, disk.clone(), log_disk, Arc::clone(&hub), Arc::clone(&transport));
-            let starting =
-                raft.spawn(MemberHandle::start(Setup { swap, ..setup }).inspect(|_| waits::forbid()));
+            let options = Options { may_found: permit.is_given, ..setup.options };
+            let starting = raft
+                .spawn(MemberHandle::start(Setup { swap, options, ..setup }).inspect(|_| waits::forbid()));
             // The disk is safe at every point of a start, as after a crash.
             let Some(started) = signalled.run_until_cancelled(starting).await else {
                 return Ok(StopReason::Stopped);
@@ -171,14 +171,8 @@ async fn serve(
         Err(StartError::Storage(error)) if error.damage().is_some() && members.managed().is_some() => {
             return serve_corrupt(&config, &members, &disk, error, &http, signalled).await;
         }
-        Err(StartError::Storage(error @ (StorageError::Missing { .. } | StorageError::Foreign { .. }))) => {
-            return Err(error).context(format!(
-                "cannot start with dataDir={} and dataLogDir={}. If you have changed one of them, move its files too. \
-                 If files are lost, and a majority of the servers runs without this one, move the data of both \
-                 directories away and keep only myid",
-                config.data_dir.display(),
-                config.log_dir.display()
-            ));
+        Err(StartError::Storage(error)) => {
+            return Err(verdict::of_flaw(error, &config)).context("cannot start this server");
         }
         Err(error) => return Err(error).context("cannot start this server"),
     };
@@ -236,7 +230,7 @@ async fn serve(
     prepare(clients);
     let client_ports = client_ports::open(&daemon).await?;
     // The ports come first, because holding them shows that ZooKeeper has stopped here.
-    let mut founding = raft.spawn(take_part(Arc::clone(&daemon)));
+    let mut founding = raft.spawn(take_part(Arc::clone(&daemon), permit));
     let workers = Workers::start(|relay| Arc::clone(&daemon.clients).run_thread(relay));
     let workers = Arc::new(workers.context("cannot start the threads that serve clients")?);
     http.running(&daemon).await;
@@ -348,21 +342,6 @@ async fn serve_corrupt(
     }
 }
 
-fn open_disks(config: &Config) -> anyhow::Result<(RealDisk, RealDisk)> {
-    let disk = RealDisk::open(&config.data_dir)?;
-    // Two paths can name the same directory, which can be locked only once.
-    let is_same = config
-        .log_dir
-        .canonicalize()
-        .is_ok_and(|log_dir| config.data_dir.canonicalize().ok() == Some(log_dir));
-    if is_same {
-        return Ok((disk.clone(), disk));
-    }
-    let log_disk = RealDisk::open(&config.log_dir)?;
-    old_data::refuse_second_log(&config.data_dir)?;
-    Ok((disk, log_disk))
-}
-
 fn setup(
     config: &Config,
     members: &Membership,
@@ -401,10 +380,11 @@ fn setup(
             replays_at_start: config.client_options.read_only_mode,
             follows: config.follow.is_some(),
             settings: crate::config::replicated(config),
-            configured: members.configured(config),
+            configured: members.configured(),
             replace_blank_disks: config.replace_emptied_servers,
             is_in_chart: config.is_in_chart,
             first_start_needs_all: config.first_start_needs_all,
+            may_found: false,
             newest_apply_level: newest_apply_level(),
             apply_level_max: config.apply_level_max,
         },
@@ -424,7 +404,7 @@ fn first_start_wait(tick_ms: i32, init_limit_ticks: i32) -> Duration {
 
 /// Brings a blank disk into its ensemble when there is no operator, logs differences from the configuration file, and
 /// takes part in a hand-back. Fails only if a swap is refused.
-async fn take_part(daemon: Arc<Daemon>) -> anyhow::Result<()> {
+async fn take_part(daemon: Arc<Daemon>, permit: Permit) -> anyhow::Result<()> {
     let (member, config) = (&daemon.clients.member, &daemon.config);
     if matches!(config.ensemble, Ensemble::Managed(_)) {
         return Ok(());
@@ -439,6 +419,7 @@ async fn take_part(daemon: Arc<Daemon>) -> anyhow::Result<()> {
             Err(error) if config.replaces_zookeeper => return Err(error).context("cannot replace ZooKeeper"),
             Err(error) => tracing::error!(error = chain(&error), "cannot add this disk to its ensemble"),
             Ok(()) => {
+                tokio::task::spawn_blocking(move || permit.use_up());
                 member.find_ensemble(&listed).await;
                 // In the chart, the ensemble follows the lists.
                 if !config.is_in_chart {

@@ -31,7 +31,7 @@ mod unsent;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fmt, mem};
 
 use parking_lot::Mutex;
@@ -289,6 +289,12 @@ impl Connection {
     /// Returns the session, or [`SessionId::NONE`] before there is one.
     pub fn session(&self) -> SessionId {
         self.inner.lock().session.map_or(SessionId::NONE, |attached| attached.id)
+    }
+
+    /// Returns the timeout of the session, or zero before there is one.
+    pub(crate) fn session_timeout(&self) -> Duration {
+        let timeout_ms = self.inner.lock().session.map_or(0, |attached| attached.timeout_ms.unsigned_abs());
+        Duration::from_millis(timeout_ms.into())
     }
 
     /// Returns the identities that the client has proved.

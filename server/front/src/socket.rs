@@ -26,7 +26,7 @@ use crate::clients::Clients;
 use crate::connection::client_origin::ClientOrigin;
 use crate::connection::{Connection, NoRoom};
 use crate::telemetry::refusal_log::Reason;
-use crate::verdict::Cause;
+use crate::verdict::{Cause, CloseReason};
 use reader::{Input, Reader};
 use writer::write;
 
@@ -34,6 +34,8 @@ use writer::write;
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two checks for enough memory to send a long answer.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest time for which a connection stays open after its watches were refused.
+const RETURN_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Serves a client from its request for a session until its connection ends. `buffer` holds what the client sent after
 /// this request. Returns true if the client has not disconnected and all its answers are written.
@@ -77,8 +79,21 @@ pub fn serve<R: AsyncRuntime>(
         };
         clients.hub.forget(&connection);
         connection.withdraw_identities(&clients.member);
+        if flushed && connection.cause() == Some(Cause::Member(CloseReason::Watches)) {
+            input.discard();
+            Box::pin(R::sleep(return_delay(clients, &connection))).await;
+        }
         flushed
     }
+}
+
+/// Returns a random time for which a client with refused watches is kept from its next attempt. Clients in Go and Node
+/// pause only after failed handshakes, and each of their attempts is an entry of the log. A client gives up a silent
+/// connection after two thirds of its session timeout, so the time stays well below that.
+fn return_delay<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) -> Duration {
+    let mut part = [0];
+    (clients.random)(&mut part);
+    RETURN_DELAY_MAX.min(connection.session_timeout() / 4) * u32::from(part[0]) / 255
 }
 
 /// Admits a client and attaches its session. Returns the connection, and false if it gets no session. In that case, any

@@ -49,7 +49,9 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("tickTime", Honoured),
     (
         "initLimit",
-        Differs("it is only the time for which the first start waits for missing servers, at most a minute"),
+        Differs(
+            "it counts only with zke.firstStartNeedsAll=false, as the wait for missing servers, at most a minute",
+        ),
     ),
     (
         "syncLimit",
@@ -190,7 +192,12 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("server.principal", NotNeeded(CLIENTS)),
     ("server.realm", NotNeeded(CLIENTS)),
     ("jaasLoginRenew", NotNeeded(KERBEROS)),
-    ("java.security.auth.login.config", Differs("only DigestLoginModule and Krb5LoginModule are supported")),
+    (
+        "java.security.auth.login.config",
+        Differs(
+            "only DigestLoginModule, Krb5LoginModule, and Kafka's PlainLoginModule and ScramLoginModule are supported",
+        ),
+    ),
     ("quorum.auth.", NotServed("servers authenticate each other with certificates, not with SASL")),
     ("client.portUnification", Honoured),
     ("client.certReload", NotNeeded("changed certificates are always read again")),
@@ -284,8 +291,8 @@ pub const KEYS: &[(&str, Effect)] = &[
     ),
     ("snapshot.compression.method", NotNeeded(LOG)),
     ("snapshot.trust.empty", NotNeeded(LOG)),
-    ("db.autocreate", NotNeeded("a blank disk joins its ensemble without this setting")),
-    ("datadir.autocreate", NotNeeded("a missing data directory is always created")),
+    ("db.autocreate", Differs("it applies only on machines and in Docker")),
+    ("datadir.autocreate", Differs("it applies only on machines and in Docker")),
     ("serializeLastProcessedZxid.enabled", NotNeeded(LOG)),
     ("digest.enabled", NotNeeded(DIGEST)),
     ("forceSnapshotSync", NotNeeded(ZAB)),
@@ -368,7 +375,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     (
         "zke.firstStartNeedsAll",
         Differs(
-            "only zkd has this key: empty servers create an ensemble only if all participants answer, instead of a majority after initLimit",
+            "only zkd has this key: with false, a majority of empty servers creates an ensemble after initLimit, and does not wait for all participants",
         ),
     ),
     (

@@ -90,13 +90,13 @@ impl Response {
         if let Some(authzid) = &self.authzid {
             session.update(format!(":{authzid}"));
         }
-        hex(&session.finalize())
+        hex::encode(session.finalize())
     }
 
     pub fn digest_of(&self, method: &str, secret: &str) -> String {
         let Self { nonce, nonce_count, cnonce, quality, uri, .. } = self;
-        let request = hex(&Md5::digest(format!("{method}:{uri}")));
-        hex(&Md5::digest(format!("{secret}:{nonce}:{nonce_count}:{cnonce}:{quality}:{request}")))
+        let request = hex::encode(Md5::digest(format!("{method}:{uri}")));
+        hex::encode(Md5::digest(format!("{secret}:{nonce}:{nonce_count}:{cnonce}:{quality}:{request}")))
     }
 }
 
@@ -106,10 +106,6 @@ fn hashed(text: &str) -> Vec<u8> {
         .map(|c| u8::try_from(u32::from(c)).ok())
         .collect::<Option<_>>()
         .unwrap_or_else(|| text.as_bytes().to_vec())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The comma-separated directives of a response, each `name=value` or `name="value"`.

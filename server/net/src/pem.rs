@@ -6,8 +6,7 @@
 
 mod blocks;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use ::pem::{EncodeConfig, LineEnding, Pem};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use blocks::{Block, Kind};
@@ -33,14 +32,11 @@ pub enum PemError {
     Escaped(usize),
     #[error("it contains text in UTF-16 or UTF-32: save it as UTF-8")]
     WideText,
-    #[error("it is PEM that was encoded in base64 once more: decode it (base64 -d)")]
-    EncodedTwice,
-    #[error("it is base64 without the BEGIN and END lines of PEM: copy the complete block")]
-    NoBoundaries,
     #[error(
-        "it is a binary file, such as DER, PKCS12 or JKS, and not PEM: convert it with openssl or keytool"
+        "it is not PEM, which is text in UTF-8 with BEGIN and END lines: convert DER, PKCS12 or JKS with openssl or \
+         keytool, decode base64 with base64 -d, or copy the complete block"
     )]
-    Binary,
+    NotPem,
     #[error("it has certificates in a PKCS7 block: convert them (openssl pkcs7 -print_certs -in FILE)")]
     Pkcs7,
     #[error("its private key is for DSA, SSH or PGP: use a key for TLS, of the type RSA, ECDSA or Ed25519")]
@@ -135,10 +131,7 @@ pub fn write_key(key: &PrivateKeyDer<'_>) -> String {
 }
 
 fn write(label: &str, der: &[u8]) -> String {
-    /// Gives lines of 64 characters.
-    const LINE_BYTES: usize = 48;
-    let lines: String = der.chunks(LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect();
-    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+    ::pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
 }
 
 /// Returns the contents of the blocks that are or may be of this kind.
@@ -152,19 +145,10 @@ fn has_wide_text(bytes: &[u8]) -> bool {
     has(b"-\0B\0E\0G\0I\0N") || has(b"-\0\0\0B\0\0\0E\0\0\0G")
 }
 
-/// Recognises the formats that are mistaken for PEM.
+/// Returns an error for a file that has content, but no BEGIN line.
 fn other_format(bytes: &[u8]) -> Option<PemError> {
-    if has_wide_text(bytes) {
-        return Some(PemError::WideText);
-    }
-    if bytes.iter().any(|byte| *byte < b'\t') {
-        return Some(PemError::Binary);
-    }
-    let decoded = blocks::base64(&blocks::plain_text(bytes))?;
-    if blocks::sequence_len(&decoded).is_some() {
-        return Some(PemError::NoBoundaries);
-    }
-    (!blocks::read(&decoded).is_empty()).then_some(PemError::EncodedTwice)
+    let text = blocks::plain_text(bytes);
+    (!text.trim().is_empty() && !text.contains("BEGIN")).then_some(PemError::NotPem)
 }
 
 #[cfg(test)]

@@ -86,6 +86,9 @@ pub struct MemberData {
     pub ensemble_id: String,
     /// Whether the next start recovers from this data.
     pub is_prepared: bool,
+    /// Whether the volume records that a leader has another history.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub history_conflict: bool,
     /// The term and the index of the last log entry.
     pub term: u64,
     pub index: u64,

@@ -12,6 +12,8 @@ pub const PROMISES: RecordFile = RecordFile { name: "founding", magic: *b"zke-fn
 pub const SWAP: RecordFile = RecordFile { name: "swap", magic: *b"zke-swp\n" };
 /// The facts about a swap for which [`SWAP`] has no room, because version 0.5.0 refuses a longer file.
 pub const SWAP_NOTES: RecordFile = RecordFile { name: "swap-notes", magic: *b"zke-swn\n" };
+/// The uid of the PersistentVolumeClaim under which this disk is known to be no older copy. Releases up to 0.6.0 ignore it.
+pub const CLAIM: RecordFile = RecordFile { name: "claim", magic: *b"zke-pvc\n" };
 
 const VERSION: u8 = 1;
 /// Maximum size of the file: enough for 255 servers with the longest host names.

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 49] = [
+pub const MUTANTS: [&str; 51] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -77,6 +77,8 @@ pub const MUTANTS: [&str; 49] = [
     "inherited-commit",
     "later-term-kept",
     "rival-writes-ignored",
+    "copy-votes",
+    "copy-elects-any-log",
     "no-fence",
     "any-copy-chosen",
     "export-while-serving",

@@ -20,23 +20,19 @@ use std::vec;
 
 use bytes::{BufMut, Bytes};
 
-use crate::acl::list_record::{self, ListWriter};
+use crate::acl::list_record::ListWriter;
 use crate::codec::BufMutExt;
 use crate::collections::capture::OriginalSlot;
 use crate::entries::follow_codec::Field as _;
-use crate::entries::level::{BOUNDED_APPLY_LEVEL, CONFIG_DATA_LEVEL, FOLLOW_LEVEL, SUBTREE_LEVEL};
+use crate::entries::level::{CONFIG_DATA_LEVEL, FOLLOW_LEVEL, SUBTREE_LEVEL};
 use crate::state::State;
 use crate::state::session::{IdentifiedSessions, SESSION_BYTES};
 use crate::tree::record::{NODE_BYTES, NodeLink};
 use crate::tree::{Tree, record};
 
 pub(crate) const VERSION: u8 = 2;
-/// The version in which every access control list is expanded.
+/// The version in which every access control list is expanded. It is only read.
 pub(crate) const VERSION_WRITTEN_OUT: u8 = 1;
-/// If the expanded lists are longer than this, a snapshot uses the newest version at every apply
-/// level. Programs that cannot read that version would need more memory for such lists than members
-/// usually have.
-const WRITTEN_OUT_MAX_BYTES: u64 = 64 << 20;
 /// The size of a frame's header: its kind and its length.
 pub(crate) const FRAME_HEADER_LEN: usize = 5;
 
@@ -68,8 +64,8 @@ pub struct Snapshot {
     head: Bytes,
     /// The unwritten lists of identities. They are encoded in steps, because each session can have 32 KiB.
     identities: vec::IntoIter<IdentifiedSessions>,
-    /// Like `head`, for `MARKS` and for the `ACLS` of version 1.
-    tables: Bytes,
+    /// Like `head`, for `MARKS`.
+    marks: Bytes,
     lists: ListWriter,
     /// The slots that [`State::snapshot_parents`] has not searched yet.
     unsearched: Range<u32>,
@@ -87,9 +83,8 @@ impl State {
         let config_bytes = facts.overwritten_config.as_ref().map_or(0, Bytes::len);
         let facts_bytes = facts.retired.len() * size_of::<u64>() + config_bytes + facts.moves_bytes();
         let head = FIXED_BYTES + facts_bytes as u64;
-        let lists = lists_bytes(facts.apply_level, acls.written_bytes(), acls.record_bytes());
         let nodes = NODE_BYTES * self.tree.len() as u64 + self.tree.size_bytes();
-        head + self.sessions_bytes() + self.marks.record_bytes() + lists + nodes
+        head + self.sessions_bytes() + self.marks.record_bytes() + acls.record_bytes() + nodes
     }
 
     /// The part of [`State::snapshot_bytes`] for sessions and their identities.
@@ -105,20 +100,15 @@ impl State {
     pub fn snapshot_begin(&mut self) -> Snapshot {
         let handle = Arc::new(());
         self.tree.capture.begin(self.tree.nodes.end(), &handle);
-        let version = if expands_lists(self.facts.apply_level, self.tree.acls.written_bytes()) {
-            // A dropped snapshot may have left its capture, which this one must not continue.
-            self.tree.acls.capture.end();
-            VERSION_WRITTEN_OUT
-        } else {
-            let end = self.tree.acls.end();
-            self.tree.acls.capture.begin(end, &handle);
-            VERSION
-        };
+        let end = self.tree.acls.end();
+        self.tree.acls.capture.begin(end, &handle);
+        let mut marks = Vec::new();
+        put_frame(&mut marks, kind::MARKS, |body| self.marks.write(body));
         Snapshot {
             handle,
-            head: self.snapshot_head(version),
+            head: self.snapshot_head(),
             identities: self.sessions.by_identities().into_iter(),
-            tables: self.snapshot_tables(version),
+            marks: marks.into(),
             lists: ListWriter::default(),
             unsearched: 0..self.tree.nodes.end(),
             digest: self.digest(),
@@ -172,7 +162,7 @@ impl State {
                 sessions.iter().for_each(|session| body.put_i64(session.0));
             });
         }
-        put_some(out, &mut snapshot.tables, limit);
+        put_some(out, &mut snapshot.marks, limit);
         let tree = &mut self.tree;
         let finished = out.len() < limit
             && put_all(out, kind::ACLS, limit, |body| put_next_list(tree, &mut snapshot.lists, body))
@@ -205,10 +195,10 @@ impl State {
         );
     }
 
-    fn snapshot_head(&self, version: u8) -> Bytes {
+    fn snapshot_head(&self) -> Bytes {
         let mut out = Vec::new();
         put_frame(&mut out, kind::HEADER, |body| {
-            body.put_u8(version);
+            body.put_u8(VERSION);
             self.put_facts(body);
         });
         put_frame(&mut out, kind::SESSIONS, |body| {
@@ -220,17 +210,6 @@ impl State {
                 body.put_u32(session.attach_epoch);
             }
         });
-        out.into()
-    }
-
-    fn snapshot_tables(&self, version: u8) -> Bytes {
-        let mut out = Vec::new();
-        put_frame(&mut out, kind::MARKS, |body| self.marks.write(body));
-        if version == VERSION_WRITTEN_OUT {
-            put_frame(&mut out, kind::ACLS, |body| {
-                self.tree.acls.iter().for_each(|(index, list)| list_record::write_out(body, index, list));
-            });
-        }
         out.into()
     }
 
@@ -261,16 +240,6 @@ impl State {
             facts.follow.put(out);
         }
     }
-}
-
-/// Whether a snapshot has version 1. At the first apply level, members of the previous version may still have to
-/// read it.
-fn expands_lists(apply_level: u32, written_bytes: u64) -> bool {
-    apply_level < BOUNDED_APPLY_LEVEL && written_bytes <= WRITTEN_OUT_MAX_BYTES
-}
-
-fn lists_bytes(apply_level: u32, written_bytes: u64, record_bytes: u64) -> u64 {
-    if expands_lists(apply_level, written_bytes) { written_bytes } else { record_bytes }
 }
 
 /// Moves bytes from the start of `from` to `out`, until `out` has `limit` bytes.

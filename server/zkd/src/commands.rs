@@ -25,7 +25,7 @@ use self::disk::{chart_member, inspect, recover};
 use self::probes::{check, reach, status};
 use self::zookeeper::{export, hand_back, import, tail};
 use zkd::config;
-use zkd::existing_data::stopped_member::InspectError;
+use zkd::volume::replay::InspectError;
 
 use report::Report;
 
@@ -46,7 +46,7 @@ pub enum Command {
     Restore(restore::Restore),
     /// Begin a new ensemble with the data directory or a snapshot of an Apache ZooKeeper server. Its clients keep their sessions
     Import(import::Import),
-    /// Write the data of a stopped server as a data directory of Apache ZooKeeper. Of several servers, use the last leader
+    /// Write the data of a stopped server as a data directory of Apache ZooKeeper
     Export(export::Export),
     /// Stop all members permanently, and give their data back to the ZooKeeper that they have replaced in place
     HandBack(hand_back::HandBack),
@@ -70,7 +70,7 @@ pub enum Command {
     Prune(prune::Prune),
     /// Print and check the data directory of a stopped server. The exit code is 1 if something is wrong
     Inspect(inspect::Inspect),
-    /// Print the meaning of each line of a zoo.cfg, and read the files that it names. The exit code is 1 if no server can start with it
+    /// Print the meaning of each line of a zoo.cfg, and read the files that it names. The exit code is 1 if the file is refused. Wrong directories cause warnings
     Check(check::Check),
     /// Print the state of the running server with this configuration. The exit code is 1 unless it accepts writes or follows ZooKeeper
     Status(config::Arguments),

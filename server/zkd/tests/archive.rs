@@ -23,6 +23,7 @@ mod subtree;
 mod sudo;
 mod targets;
 mod verify;
+mod volumes;
 mod zookeeper;
 
 use std::fs::{self, File};

@@ -18,7 +18,7 @@ mod manual;
 mod memory;
 mod process;
 mod read_only;
-mod reconfig;
+pub mod reconfig;
 mod recovery;
 mod secrets;
 mod service;
@@ -39,7 +39,7 @@ use crate::ensemble::Members;
 use crate::fetch::get;
 
 /// Time limit for a change in the ensemble.
-const LIMIT: Duration = Duration::from_secs(30);
+pub const LIMIT: Duration = Duration::from_secs(30);
 
 fn sync() -> Request {
     Request::Sync { path: "/".to_owned() }

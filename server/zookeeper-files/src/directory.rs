@@ -187,18 +187,7 @@ impl Directory {
     pub fn last_write(&self) -> Result<(i64, i64), DirectoryError> {
         // No transaction has the counter 0.
         let in_snapshot = self.snapshots.iter().map(|file| file.zxid).find(|zxid| *zxid as u32 != 0);
-        let mut last = None;
-        for file in self.logs.iter().rev() {
-            if let Ok(Some(mut log)) = Log::open(read(&file.path, &mut |_| {})?) {
-                while let Ok(Some((_, transaction))) = log.next() {
-                    let (zxid, time_ms) = last.unwrap_or((0, 0));
-                    last = Some((transaction.zxid.max(zxid), transaction.time_ms.max(time_ms)));
-                }
-            }
-            if last.is_some() {
-                break;
-            }
-        }
+        let last = self.logs.iter().rev().find_map(|file| last_intact(file).transpose()).transpose()?;
         let (zxid, time_ms) = last.unwrap_or_default();
         Ok((zxid.max(in_snapshot.unwrap_or_default()), time_ms))
     }
@@ -270,13 +259,19 @@ fn separate_logs(
 /// Returns the highest zxid in the name or in the intact part of the newest log.
 fn end_of(logs: &[ZxidFile]) -> Result<Option<i64>, DirectoryError> {
     let Some(newest) = logs.iter().max_by_key(|file| file.zxid) else { return Ok(None) };
-    let mut end = newest.zxid;
-    if let Ok(Some(mut log)) = Log::open(read(&newest.path, &mut |_| {})?) {
+    Ok(Some(last_intact(newest)?.map_or(newest.zxid, |(zxid, _)| zxid.max(newest.zxid))))
+}
+
+/// Returns the highest zxid and the highest time in the intact part of a log. `None` if that part is empty.
+fn last_intact(file: &ZxidFile) -> Result<Option<(i64, i64)>, DirectoryError> {
+    let mut last = None;
+    if let Ok(Some(mut log)) = Log::open(read(&file.path, &mut |_| {})?) {
         while let Ok(Some((_, transaction))) = log.next() {
-            end = end.max(transaction.zxid);
+            let (zxid, time_ms) = last.unwrap_or((0, 0));
+            last = Some((transaction.zxid.max(zxid), transaction.time_ms.max(time_ms)));
         }
     }
-    Ok(Some(end))
+    Ok(last)
 }
 
 /// Returns the folder that contains the files, with its snapshots and logs.

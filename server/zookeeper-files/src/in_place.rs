@@ -5,12 +5,13 @@
 //! crash. The folders stay, so they keep their owner, their permissions and any mount.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, BufReader, BufWriter, Read as _, Write as _};
+use std::io::{self, BufReader, BufWriter, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Dir, Mode, renameat, unlinkat};
 use rustix::io::Errno;
+use zke_config::myid::FILE as MYID;
 use zke_storage::disk::links;
 use zke_storage::disk::owner::{self, Owner};
 
@@ -29,9 +30,6 @@ const STAGED: &str = "zkd-export.";
 const SET_ASIDE: &str = "set-aside-";
 /// A file in `dataLogDir` that ZooKeeper 3.6 and later delete when they load their data. Beside a snapshot, it has no other effect.
 const START_MARK: &str = "initialize";
-const MYID: &str = "myid";
-/// More than a valid `myid` has.
-const MYID_BYTES_MAX: u64 = 256;
 
 /// The `dataDir` and the `dataLogDir` of a server. They can be equal, and need not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,8 +99,7 @@ impl Place {
 
     /// The number in the file `myid`. `None` if there is none, or if it cannot be read.
     pub fn myid(&self) -> Option<u64> {
-        let file = links::open_file(&self.data_dir.join(MYID)).ok()?;
-        io::read_to_string(file.take(MYID_BYTES_MAX)).ok()?.trim().parse().ok()
+        crate::read_myid(&self.data_dir).ok().flatten()
     }
 
     /// Writes the file `myid`, and sets an earlier one aside. The images of ZooKeeper write it only to an empty directory.

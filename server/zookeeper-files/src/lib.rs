@@ -15,6 +15,7 @@ mod in_place;
 mod log;
 mod snapshot;
 mod stream;
+mod volume;
 mod writing;
 
 pub use damage::Damage;
@@ -24,5 +25,6 @@ pub use directory::{
 };
 pub use in_place::{FENCE, FOLDER, Place, find_file};
 pub use snapshot::{Part, Snapshot, TreeDigest};
+pub use volume::{read_myid, search};
 pub use writing::write_directory;
 pub use zke_wire::session_password;

@@ -67,7 +67,7 @@ impl Log {
                 Ok(None)
             };
         };
-        if checksum != adler32_slice(payload).into() {
+        if checksum != u64::from(adler32_slice(payload)) {
             return Err(Damage::at(offset, "the checksum of a record is wrong"));
         }
         let payload = self.rest.slice_ref(payload);
@@ -116,7 +116,7 @@ fn holds_record(bytes: &[u8]) -> bool {
     // The checksum has 32 bits, in a field of 64.
     let candidates = candidates.filter(|(checksum, _)| u32::try_from(*checksum).is_ok());
     candidates.enumerate().any(|(seen, (checksum, payload))| {
-        seen == CANDIDATES_MAX || checksum == adler32_slice(payload).into()
+        seen == CANDIDATES_MAX || checksum == u64::from(adler32_slice(payload))
     })
 }
 

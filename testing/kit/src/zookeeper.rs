@@ -9,7 +9,7 @@ use crate::program::Program;
 use crate::progress::Progress;
 use anyhow::{Context, Result};
 
-pub const VERSION: &str = "3.9.5";
+pub const VERSION: &str = "3.9.6";
 /// The required programs, with their Debian packages.
 pub const NEEDS: [(&str, &str); 2] = [("java", "default-jre-headless"), ("mvn", "maven")];
 const FETCH_LIMIT: Duration = Duration::from_secs(900);

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -12,7 +11,7 @@ use clap::{Arg, ArgAction, Command};
 use serde_json::Value;
 use zke_kit::checkout::Checkout;
 
-use crate::{LATEST, RELEASES};
+use crate::LATEST;
 
 #[derive(Debug)]
 pub struct Interface {
@@ -136,25 +135,21 @@ impl Interface {
         written.with_context(|| format!("write {} in {}", self.file, folder.display()))
     }
 
-    /// Fails if a fact of any release is no longer true. Leaves the present facts in `target/interface`.
+    /// Fails if a fact of the latest release is no longer true. Leaves the present facts in `target/interface`.
+    ///
+    /// That release has passed the same check, so its record contains the facts of all earlier ones.
     pub fn expect_compatible(&self) -> Result<()> {
         self.write(&Checkout::find()?.path("target"))?;
-        for release in RELEASES {
-            let file = release.folder()?.join("interface").join(&self.file);
-            let record = match fs::read_to_string(&file) {
-                // The part is newer than this release.
-                Err(error) if error.kind() == ErrorKind::NotFound && release != LATEST => continue,
-                read => read.with_context(|| format!("read {}", file.display()))?,
-            };
-            let lost = self.lost(&record).join("\n");
-            ensure!(
-                lost.is_empty(),
-                "these parts of release {} are missing or have changed; restore them, because users rely on \
-                 them (the present ones are in target/interface/{}):\n{lost}",
-                release.name(),
-                self.file
-            );
-        }
+        let file = LATEST.folder()?.join("interface").join(&self.file);
+        let record = fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
+        let lost = self.lost(&record).join("\n");
+        ensure!(
+            lost.is_empty(),
+            "these parts of release {} are missing or have changed; restore them, because users rely on them (the \
+             present ones are in target/interface/{}):\n{lost}",
+            LATEST.name(),
+            self.file
+        );
         Ok(())
     }
 }

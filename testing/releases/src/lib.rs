@@ -2,7 +2,8 @@
 //! release keeps working, and all data that a release stored still opens.
 //!
 //! The records of a release are in `recorded/COMMIT`. They describe that release, so a failing test is never a reason
-//! to change them. Only [`history`] needs the Git history.
+//! to change them. Each release has its fixtures there, and the latest one also its interface. Only [`history`] needs
+//! the Git history.
 //!
 //! `docs/internals/release.md` says how to add a release.
 
@@ -18,7 +19,7 @@ use history::Build;
 pub use interface::Interface;
 
 /// All releases, the oldest first.
-pub const RELEASES: [Release; 6] = [
+pub const RELEASES: [Release; 7] = [
     Release {
         commit: "5ac648060a58c0468709cd78251b97beb2b7bcf6",
         version: "0.1.0",
@@ -52,6 +53,12 @@ pub const RELEASES: [Release; 6] = [
     Release {
         commit: "265368c5ddf7545ab04d62ed8de67c1b25fbbf17",
         version: "0.5.0",
+        apply_level: 8,
+        build: Build::QuickStart,
+    },
+    Release {
+        commit: "4550d56e30b472ff921d4a77990b834c7151d8e3",
+        version: "0.6.0",
         apply_level: 8,
         build: Build::QuickStart,
     },

@@ -77,6 +77,8 @@ struct Machine {
     memory: Arc<Mutex<Option<Memory>>>,
     /// The part of the next process in a swap.
     swap: Option<Arc<Swap>>,
+    /// The uid of the PersistentVolumeClaim, if an operator names one.
+    claim_uid: Option<String>,
 }
 
 /// One process of a member on its machine.

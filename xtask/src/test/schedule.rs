@@ -98,8 +98,24 @@ mod tests {
         assert_eq!(
             order,
             [
-                LifeCycle, Install, GitOps, MainJob, Cluster, Upgrade, OldUpgrade, Ensembles, Tasks,
-                Restores, Memory, AddOns, TakeOver, Swap, Pravega, Kerberos, Dockerfile
+                LifeCycle,
+                Install,
+                GitOps,
+                MainJob,
+                Cluster,
+                Upgrade,
+                OldUpgrade,
+                Ensembles,
+                Tasks,
+                Restores,
+                Memory,
+                AddOns,
+                Applications,
+                TakeOver,
+                Swap,
+                Pravega,
+                Kerberos,
+                Dockerfile
             ]
         );
     }

@@ -6,7 +6,7 @@ use zke_kit::{build, cross, packages};
 use super::needs::Need::{
     self, Amd64, CrossCompiler, Packages, Privileges, Releases, Software, StoppedCluster,
 };
-use super::needs::{CHROMIUM, CPP, JAVA, PYTHON, UNPACKERS};
+use super::needs::{CHROMIUM, CPP, GO, JAVA, PYTHON, UNPACKERS};
 use super::stage::Group::{Extended, Lint, Long, Quick};
 use super::stage::{Row, Use, stages};
 use super::work::{self, ENSEMBLES_AT_A_TIME, KILLED_RESTORE, PROGRAMS_AT_A_TIME};
@@ -192,7 +192,7 @@ stages! {
             "e2e::ensemble::an_ensemble_serves_and_heals_without_its_operator"],
         ..ON_CLUSTER
     },
-    /// Long: build the latest releases from the Git history, and upgrade from them.
+    /// Long: build the latest release from the Git history, and upgrade from it.
     Upgrade: Row {
         needs: &[Releases, KUBERNETES], minutes: 18,
         // Apply levels, stored formats, the protocols between versions, the CRDs, and what would restart members.
@@ -207,16 +207,17 @@ stages! {
             server/consensus/src/leadership/apply_level server/admin/proto/ crds/ charts/zke-operator/files/
             operator/api/src/ operator/controller/src/pod operator/controller/src/ensemble/earlier_releases
             operator/controller/src/ensemble/plan/upgrade operator/controller/src/ensemble/reconcile/upgrade_backup
-            testing/releases/ e2e/tests/life/release docs/tasks/upgrade server/daemon/src/existing_data/seal",
-        ignored: &["e2e::life::release::", "released::mixed::", "e2e::pods::subchart::changes::a_release_of_0_"],
+            testing/releases/ e2e/tests/life/release docs/tasks/upgrade server/daemon/src/volume/prepare",
+        ignored: &["e2e::life::release::", "released::mixed::", "e2e::pods::subchart::changes::an_earlier_release"],
         ..FULL_CLUSTER
     },
-    /// Long: build 0.1.0, which has a lower apply level, and upgrade from it.
+    /// Long: build 0.1.0, which the operator refuses, and upgrade from it with a full stop.
     OldUpgrade: Row {
         needs: &[Releases, KUBERNETES], minutes: 16,
         subject: "server/tree/src/entries/level server/consensus/src/leadership/apply_level
-            operator/controller/src/ensemble/earlier_releases e2e/tests/life/release",
-        ignored: &["e2e::life::release::an_ensemble_of_0_1_0"],
+            operator/controller/src/ensemble/earlier_releases e2e/tests/life/release
+            operator/controller/src/model/too_old operator/api/src/version operator/plan/src/hibernate",
+        ignored: &["e2e::life::release::an_ensemble_of_0_1_0", "released::mixed::a_leader_of_0_1_0"],
         ..FULL_CLUSTER
     },
     /// Long: test the operations and the fields of ensembles.
@@ -278,9 +279,17 @@ stages! {
             e2e/kubernetes/resizer/ e2e/tests/life e2e/tests/certificates e2e/tests/network e2e/tests/security
             e2e/tests/import examples/secure docs/tasks/certificates docs/tasks/migrate-kubernetes
             docs/tasks/network-policies docs/tasks/recover docs/tasks/replace-disk.md docs/tasks/tls.md
-            docs/tasks/users.md docs/tasks/volumes docs/tasks/kafka-solr",
+            docs/tasks/users.md docs/tasks/volumes",
         ignored: &["e2e::life::", "e2e::certificates::", "e2e::network::", "e2e::security::", "e2e::import::"],
         work: |run| go::for_tests(run.checkout, run.progress).and_then(|()| run.on_cluster(ENSEMBLES_AT_A_TIME)),
+        ..FULL_CLUSTER
+    },
+    /// Long: run Flink, Kafka, Solr, Curator and go-zookeeper with their defaults while the ensemble changes.
+    Applications: Row {
+        needs: &[Software(&[PYTHON, JAVA, GO]), KUBERNETES], minutes: 15,
+        subject: "e2e/tests/applications e2e/flink/ e2e/go/ e2e/kafka/ e2e/solr/ docs/tasks/kafka-solr
+            server/consensus/src/membership/configuration server/front/src/connection/reads/set_watches",
+        ignored: &["e2e::applications::"],
         ..FULL_CLUSTER
     },
     /// Long: follow real ZooKeepers and take over, with faults, with Kafka, and on Kubernetes.
@@ -305,7 +314,7 @@ stages! {
             cli/src/reach/unmanaged cli/src/observe/status/swap docs/tasks/swap
             charts/zke/templates/_move operator/plan/src/chart operator/controller/src/ensemble/act/chart_checks
             operator/controller/src/ensemble/initial_data/chart server/zkd/src/commands/disk/chart_member
-            server/daemon/src/existing_data/seal e2e/src/chart_move e2e/src/swap_client docs/tasks/chart-operations
+            server/daemon/src/volume/prepare e2e/src/chart_move e2e/src/swap_client docs/tasks/chart-operations
             docs/reference/move-to-operator",
         ignored: &["e2e::pods::subchart::swap::"],
         work: |run| run.on_cluster(2),
@@ -406,7 +415,7 @@ stages! {
     ClickHouse: Row {
         needs: &[Packages], minutes: 5, uses: SERVER,
         subject: "server/wire/src/keeper server/front/src/requests/keeper server/tree/src/state/transaction/keeper
-            server/daemon/src/existing_data/keeper_node e2e/tests/clickhouse docs/tasks/clickhouse",
+            server/daemon/src/daemon/keeper_node e2e/tests/clickhouse docs/tasks/clickhouse",
         ignored: &["e2e::clickhouse::"],
         ..SERVERS
     },
@@ -444,7 +453,7 @@ stages! {
     /// Long: import the data of a real ZooKeeper, and export it again.
     Migration: Row {
         needs: &[Software(&[JAVA])], minutes: 4, uses: SERVER,
-        subject: "server/zookeeper-files/ server/tree/src/migration server/daemon/src/existing_data
+        subject: "server/zookeeper-files/ server/tree/src/migration server/daemon/src/zookeeper server/daemon/src/volume
             server/zkd/src/commands/zookeeper/import server/zkd/src/commands/zookeeper/export
             server/zkd/tests/archive/zookeeper server/zkd/tests/archive/beside_zookeeper xtask/src/migration
             server/zkd/src/commands/zookeeper/hand_back server/zkd/tests/archive/replace_zookeeper

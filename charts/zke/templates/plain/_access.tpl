@@ -28,9 +28,6 @@ The part of "zke.translation" for logins and TLS. A value for security acts or i
 {{- else if $isRequired }}
   {{- $_ := merge $access.settings (dict "enforce.auth.enabled" "true" "enforce.auth.schemes" (empty $auth.usersSecretRef | ternary "x509" "sasl")) }}
 {{- end }}
-{{- if and $access.sources (regexMatch "^0[.][0-4][.]" (toString (.own.version | default .spec.version))) }}
-  {{- fail "logins and TLS without the operator need zkd 0.5.0 or later: remove image.tag" }}
-{{- end }}
 {{- $policy := mergeOverwrite (deepCopy (.spec.networkPolicy | default dict)) (.own.networkPolicy | default dict) }}
 {{- $areSeveral := gt (int .spec.replicas) 1 }}
 {{- if and (eq (toString $policy.enabled) "false") (or $areSeveral $hasLogins) }}

@@ -5,6 +5,7 @@
 {{- $annotations := include "zke.untilMoved" . | fromJson }}
 {{- if include "zke.move" . }}{{ $_ := set $annotations "zkensemble.dev/may-move" "true" }}{{ end }}
 {{- $live := lookup "apps/v1" "StatefulSet" (include "zke.namespace" .) $name }}
+{{- include "zke.plain.checkVersions" (list $spec $live) }}
 {{- /* An ensemble that has never had a pod has no size yet. */}}
 {{- if or (not $spec.hibernate) (dig "metadata" "annotations" "zkensemble.dev/members" "" $live) (gt (int $spec.replicas) 1) }}
   {{- $_ := set $annotations "zkensemble.dev/members" (int $spec.voters | toString) }}
@@ -20,8 +21,8 @@ spec:
   selector: {matchLabels: {{ include "zke.plain.selector" . }}}
   {{- /* No member is ready without a majority, so they must start together. */}}
   podManagementPolicy: Parallel
-  {{- /* From 0.5.0 on, a restarted member itself gives its clients time to connect again, before the next one stops. */}}
-  minReadySeconds: {{ include "zke.isDropIn" . | empty | ternary 5 0 }}
+  {{- /* A restarted member itself gives its clients time to connect again, before the next one stops. */}}
+  minReadySeconds: 0
   {{- if $spec.updatePolicy }}
   updateStrategy: {type: OnDelete}
   {{- else }}

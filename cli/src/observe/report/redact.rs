@@ -4,12 +4,10 @@ use serde_json::{Map, Value};
 
 const REMOVED: &str = "[removed]";
 /// The modules whose messages are kept: they never quote a path, an identity or data. A new module is not trusted.
-const TRUSTED: [&str; 9] = [
+const TRUSTED: [&str; 8] = [
     "zke_consensus",
     "zke_storage",
     "zke_net",
-    // Earlier releases log the messages of `zke_net` under this name.
-    "zke_admin",
     "zke_front::endings",
     "zke_front::hub",
     "zke_front::clients",
@@ -168,7 +166,7 @@ mod tests {
         let lines = r#"T  INFO zke_front::endings: a session expired session=PRIVATE peer=PRIVATE reason=KEPT
 T  WARN zke_front::turned_away: the user PRIVATE
 PRIVATE
-T  WARN zke_admin::incoming: refused address=PRIVATE newest=PRIVATE
+T  WARN zke_net::incoming: refused address=PRIVATE newest=PRIVATE
 T DEBUG zke_consensus::link: PRIVATE
 {"timestamp":"T","level":"INFO","target":"audit","fields":{"message":"user=PRIVATE"}}
 {"timestamp":"T","level":"INFO","target":"zke_consensus","fields":{"message":"KEPT","session":"PRIVATE"}}

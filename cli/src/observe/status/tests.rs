@@ -18,7 +18,7 @@ fn members(lag: u64) -> Answers {
     let peers = [(0, 0), (1, 0), (2, lag)].map(peer);
     let member = |((role, connections), peer): ((&str, u64), &Peer)| {
         let summary = json!({
-            "name": peer.name, "role": role, "serving": true, "version": "0.6.0", "uptimeMs": 300_000_000, "nodes": 5210,
+            "name": peer.name, "role": role, "serving": true, "version": "0.7.0", "uptimeMs": 300_000_000, "nodes": 5210,
             "dataBytes": 1_300_000, "sessions": 36, "zxid": 0x2_0001_f3a0_i64, "connections": connections, "peers": peers,
         });
         (peer.name.clone(), Ok(from_value(summary).unwrap()))

@@ -37,9 +37,6 @@ pub fn of(answers: &[(Summary, Option<Load>)], how: impl Fn(&str) -> String) -> 
             how(members)
         )
     });
-    note(|summary, _| has_insight(summary) && !summary.has_session_details, &|members| {
-        format!("These servers are too old to report users, addresses and subtrees: {members}.")
-    });
     note(|summary, _| !has_insight(summary), &|members| {
         format!(
             "These servers count only requests, report no paths, and their latency is the mean since their start: {members}."

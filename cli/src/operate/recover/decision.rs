@@ -2,10 +2,9 @@
 //!
 //! A recovery discards data, so it needs evidence that no member serves. A failed query is no such evidence.
 
-use std::cmp::Reverse;
-
 use anyhow::Result;
 use serde_json::Value;
+use zke_plan::{History, LogRank, newest_first};
 use zke_report::MemberData;
 
 use crate::exit::Exit;
@@ -67,7 +66,10 @@ fn may_run(pod: &Value) -> bool {
 /// Sorts the candidates so that the survivor is first, and returns it. A volume that an interrupted command has prepared
 /// ranks first, because the others may be emptied already.
 pub fn survivor(candidates: &mut [Candidate], voters: u64) -> Result<&Candidate> {
-    candidates.sort_by_key(|one| (Reverse(rank(&one.data)), one.ordinal));
+    candidates.sort_by_key(|one| one.ordinal);
+    let ranked = newest_first(candidates.iter().cloned(), |one| rank(&one.data));
+    candidates.clone_from_slice(&ranked);
+    candidates.sort_by_key(|one| !one.data.is_prepared);
     let Some(best @ Candidate { member, data, .. }) = candidates.first() else {
         return Err(Exit::Unavailable.because("no volume has the data of a member: use zke restore"));
     };
@@ -95,7 +97,8 @@ pub fn survivor_after_stop<'a>(
     earlier: &Candidate,
 ) -> Result<&'a Candidate> {
     let best = survivor(candidates, voters)?;
-    if best.data.ensemble_id != earlier.data.ensemble_id || rank(&best.data) < rank(&earlier.data) {
+    let progress = |data: &MemberData| (data.is_prepared, rank(data));
+    if best.data.ensemble_id != earlier.data.ensemble_id || progress(&best.data) < progress(&earlier.data) {
         return Err(Exit::Conflict.because(format!(
             "after the stop, no volume has the data that {} had before: compare the volumes again with zke recover --dry-run",
             earlier.member
@@ -104,8 +107,8 @@ pub fn survivor_after_stop<'a>(
     Ok(best)
 }
 
-fn rank(data: &MemberData) -> impl Ord + use<> {
-    (data.is_prepared, data.term, data.index)
+fn rank(data: &MemberData) -> LogRank {
+    LogRank { history: History::of(data.history_conflict), term: data.term, index: data.index }
 }
 
 #[cfg(test)]
@@ -139,16 +142,19 @@ mod tests {
         Sighting { member: format!("zk-{ordinal}"), pod, serves }
     }
 
-    /// Reads `ENSEMBLE/TERM/INDEX` for each ordinal, with `!` if it is prepared, or `-` for a volume without data.
+    /// Reads `ENSEMBLE/TERM/INDEX` for each ordinal, with `!` if it is prepared and `?` if its history conflicts, or `-` for
+    /// a volume without data.
     fn candidates(volumes: &str) -> Vec<Candidate> {
         let candidate = |(ordinal, text): (u64, &str)| {
-            let [ensemble, term, index] = *Vec::from_iter(text.trim_end_matches('!').split('/')) else {
+            let [ensemble, term, index] = *Vec::from_iter(text.trim_end_matches(['!', '?']).split('/'))
+            else {
                 return None;
             };
             let (term, index) = (term.parse().unwrap(), index.parse().unwrap());
             let data = MemberData {
                 ensemble_id: ensemble.to_owned(),
                 is_prepared: text.ends_with('!'),
+                history_conflict: text.ends_with('?'),
                 term,
                 index,
                 ..MemberData::default()
@@ -199,6 +205,8 @@ mod tests {
             ("a/2/9 - a/3/4", Ok(2)),
             ("- a/2/9 a/2/9 a/2/9", Ok(1)),
             ("a/2/9 b/1/1! a/2/9", Ok(1)),
+            ("a/2/5 a/2/9 a/7/70?", Ok(1)),
+            ("- a/2/9? a/7/70?", Ok(2)),
             ("- - -", Err((Exit::Unavailable, "use zke restore"))),
             ("a/2/9 b/1/1 -", Err((Exit::Conflict, "different ensembles"))),
             ("a/2/8 - - a/2/9", Err((Exit::Conflict, "no voter"))),
@@ -214,6 +222,8 @@ mod tests {
             ("a/2/9 a/2/5", Ok(0)),
             ("a/2/9 a/2/12", Ok(1)),
             ("a/2/9 - a/3/8", Ok(2)),
+            ("a/2/9 a/7/70?", Ok(0)),
+            ("- a/7/70?", Err((Exit::Conflict, "that zk-0 had before"))),
             ("- a/2/5", Err((Exit::Conflict, "that zk-0 had before"))),
             ("- b/7/70", Err((Exit::Conflict, "that zk-0 had before"))),
             ("a/2/9 b/1/1", Err((Exit::Conflict, "different ensembles"))),

@@ -3,6 +3,7 @@
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use zke_api::version;
 
 use super::NewEnsemble;
 use super::needs::{IfMissing, Need, SUPER_USER};
@@ -70,6 +71,7 @@ impl<'a> Draft<'a> {
             );
         }
         NOT_INHERITED.iter().for_each(|field| draft.set(field, None));
+        draft.drop_old_version();
         draft.apply_arguments();
         draft
     }
@@ -136,6 +138,22 @@ impl<'a> Draft<'a> {
                     .to_owned(),
             );
         }
+    }
+
+    /// Leaves the version to the operator, if it would refuse that of the backup.
+    fn drop_old_version(&mut self) {
+        let Sources { recorded, original, backup } = self.sources;
+        // Without a record, the spec is that of the original, which may have been updated since the backup.
+        let of_backup = backup["status"]["artifact"]["serverVersion"].as_str();
+        let of_backup = of_backup.filter(|_| !recorded.is_null() || original.is_null());
+        let Some(old) = of_backup.or(self.spec["version"].as_str()).filter(|it| version::is_too_old(it))
+        else {
+            return;
+        };
+        self.warnings.push(format!(
+            "zkd {old} is too old for the operator, so the new ensemble gets the operator's version, without spec.image.tag and spec.image.digest"
+        ));
+        ["/version", "/image/tag", "/image/digest"].iter().for_each(|field| self.set(field, None));
     }
 
     fn apply_arguments(&mut self) {
@@ -270,6 +288,26 @@ mod tests {
         assert!(
             shared_with_release(&source).unwrap().contains("Secret passwords, which helm uninstall shop")
         );
+    }
+
+    #[test]
+    fn a_version_that_is_too_old_is_left_to_the_operator() {
+        let (asked, own) = (NewEnsemble::default(), json!({"repository": "own"}));
+        let spec = |version| json!({"spec": {"version": version, "image": {"repository": "own", "digest": "sha256:ab"}}});
+        let backup =
+            |version| json!({"status": {"image": "own@sha256:ab", "artifact": {"serverVersion": version}}});
+        for (recorded, original, backup, is_raised) in [
+            (spec("0.5.0"), Value::Null, Value::Null, true),
+            (spec("0.5.0"), spec("0.99.0"), backup("0.5.0"), true),
+            (Value::Null, Value::Null, backup("0.1.0"), true),
+            (Value::Null, spec("0.99.0"), backup("0.1.0"), false),
+            (spec("0.5.0"), Value::Null, backup(version::OLDEST), false),
+        ] {
+            let sources = Sources { recorded, original, backup };
+            let Draft { spec, warnings, .. } = Draft::new(&asked, &sources);
+            assert_eq!(spec["version"].is_null() && spec["image"] == own, is_raised, "{spec}");
+            assert_eq!(warnings.concat().contains("too old"), is_raised);
+        }
     }
 
     #[test]

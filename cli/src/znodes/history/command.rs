@@ -48,12 +48,7 @@ pub fn restore(
 
 /// Returns a word of the shell.
 fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@+,".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    shlex::Quoter::new().allow_nul(true).quote(text).expect("only a zero byte can be refused").into_owned()
 }
 
 #[cfg(test)]
@@ -70,7 +65,7 @@ mod tests {
         typed.insert("virtual-hosted".to_owned(), Vec::new());
         assert_eq!(
             restore(&typed, None, "/it's $HOME", Moment::Zxid(Zxid(11))),
-            r"zke restore 'my backups' --namespace shop --virtual-hosted --path '/it'\''s $HOME' --until 'before 0xb'"
+            r#"zke restore 'my backups' --namespace shop --virtual-hosted --path "/it's "'$HOME' --until 'before 0xb'"#
         );
     }
 }

@@ -8,7 +8,7 @@ use zke_e2e::image::Image;
 use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
 use zke_kit::wait::wait_for;
-use zke_releases::{RELEASES, Release, history};
+use zke_releases::{LATEST, history};
 
 use super::expect_refusal;
 use super::tenant::{NAME, Tenant};
@@ -143,24 +143,45 @@ fn clients_log_in_over_tls_and_another_user_id_starts() -> Result<()> {
 
 #[test]
 #[ignore = "needs the local cluster and the Git history: cargo xtask test --only upgrade"]
-fn a_release_of_0_4_0_upgrades_with_its_data_and_moves() -> Result<()> {
+fn an_earlier_release_without_drop_in_upgrades_with_its_data_and_moves() -> Result<()> {
     let values = "ensemble.dropIn=false,ensemble.useOperator=false";
-    upgrade_and_move("subchart-old-helm", RELEASES[4], Tool::Helm, 1, values)?;
-    upgrade_and_move("subchart-old-apply", RELEASES[4], Tool::Apply, 3, values)
+    upgrade_and_move("subchart-old-helm", Tool::Helm, 1, values)?;
+    upgrade_and_move("subchart-old-apply", Tool::Apply, 3, values)
 }
 
 #[test]
 #[ignore = "needs the local cluster and the Git history: cargo xtask test --only upgrade"]
-fn a_release_of_0_5_0_upgrades_with_its_data_and_moves() -> Result<()> {
-    upgrade_and_move("subchart-old-drop-in", RELEASES[5], Tool::Helm, 3, "ensemble.dropIn=true")
+fn an_earlier_release_with_drop_in_upgrades_with_its_data_and_moves() -> Result<()> {
+    upgrade_and_move("subchart-old-drop-in", Tool::Helm, 3, "ensemble.dropIn=true")
 }
 
-fn upgrade_and_move(namespace: &str, release: Release, tool: Tool, count: usize, values: &str) -> Result<()> {
+/// The chart knows the version of the members only from their image, so the present server stands in for an old one.
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --only upgrade"]
+fn an_earlier_release_that_is_too_old_upgrades_only_with_a_full_stop() -> Result<()> {
+    let scenario = Scenario::under("subchart-too-old", Rules::for_ensembles(&[1]))?;
+    let image = |version| format!("ghcr.io/zkensemble/zkd:{version}");
+    scenario.cluster.tag(&image(env!("CARGO_PKG_VERSION")), &image("0.5.99"))?;
+    let tenant = Tenant::of(&scenario)?;
+    Tool::Helm.roll_out(&tenant, "replicaCount=1,ensemble.spec.image.tag=0.5.99")?;
+    tenant.run("zke create /kept data")?;
+    expect_refusal(Tool::Helm.set(&tenant, "replicaCount=1"), "upgrade with replicaCount=0")?;
+    Tool::Helm.set(&tenant, "replicaCount=0")?;
+    wait_for("the end of the member", READY_LIMIT, || {
+        Ok(scenario.get(&format!("pods?fieldSelector=metadata.name={NAME}-0"))?["items"][0]
+            .is_null()
+            .then_some(()))
+    })?;
+    Tool::Helm.roll_out(&tenant, "replicaCount=1")?;
+    wait_for_output(&tenant, "zke get /kept", "data")
+}
+
+fn upgrade_and_move(namespace: &str, tool: Tool, count: usize, values: &str) -> Result<()> {
     let scenario = Scenario::under(namespace, Rules::for_ensembles(&[3, 1]))?;
     let (tenant, values) = (Tenant::of(&scenario)?, format!("{values},replicaCount={count}"));
     let (sources, programs) =
-        (history::sources(release.commit)?, history::programs(release.commit, release.build)?);
-    let image = format!("ghcr.io/zkensemble/zkd:{}", release.version);
+        (history::sources(LATEST.commit)?, history::programs(LATEST.commit, LATEST.build)?);
+    let image = format!("ghcr.io/zkensemble/zkd:{}", LATEST.version);
     scenario.cluster.import(&Image::of_program(&image, &programs.join("zkd"))?)?;
     tenant
         .run(&format!("mv shop/charts/zke present; cp -r '{}/charts/zke' shop/charts", sources.display()))?;
@@ -174,6 +195,8 @@ fn upgrade_and_move(namespace: &str, release: Release, tool: Tool, count: usize,
         said.matches(env!("CARGO_PKG_VERSION")).count() == count && said.trim().ends_with("data"),
         "{said}"
     );
+    // For 0.6.0: it stored lines with client addresses.
+    wait_for_output(&tenant, "zke get /zookeeper/config", ":2888:3888:participant\nversion=")?;
     if values.contains("dropIn=false") {
         expect_refusal(tenant.helm("--dry-run=server"), "was installed without ensemble.dropIn")?;
     }
@@ -196,5 +219,5 @@ fn expect_sealed(scenario: &Scenario, mut member: Value) -> Result<()> {
     let mut variables = member["containers"][0]["env"].as_array_mut().into_iter().flatten();
     let id = variables.find(|variable| variable["name"] == "ZOO_MY_ID").context("the member has no id")?;
     *id = json!({"name": "ZOO_MY_ID", "value": "0"});
-    expect_refusal(scenario.run_pod("old-member", member), "has the data of a member under the operator")
+    expect_refusal(scenario.run_pod("old-member", member), "is sealed")
 }

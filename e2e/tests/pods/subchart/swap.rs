@@ -108,7 +108,7 @@ fn there_and_back(namespace: &str, tool: Tool, servers: usize, more: &[(&str, Va
             release.tenant.run("zke hand-back --yes 2>&1")? + &tool.deploy(&release.tenant, &old_chart)?
         }
     };
-    ensure!(said.contains("began in zkd end") && said.contains("3.9.5"), "{said}");
+    ensure!(said.contains("began in zkd end") && said.contains("3.9.6"), "{said}");
     release.expect_zookeeper("the way back")?;
     tool.swap(&release.tenant)?;
     release.expect_zkd("the second swap")

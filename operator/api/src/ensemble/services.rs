@@ -53,6 +53,10 @@ pub struct ClientService {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), pattern("^([a-z0-9]([-a-z0-9.]*[a-z0-9])?|[0-9a-f:]+)$"))]
     pub external_host: Option<String>,
+    /// Lets clients of the Service prefer a member in their own zone, or on their own node. PreferClose means the same as
+    /// PreferSameZone, and needs Kubernetes 1.31. The other two need 1.34. When absent, a client can get any member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic_distribution: Option<TrafficDistribution>,
 }
 
 impl Default for ClientService {
@@ -66,6 +70,7 @@ impl Default for ClientService {
             load_balancer_source_ranges: Vec::new(),
             external_traffic_policy: None,
             external_host: None,
+            traffic_distribution: None,
         }
     }
 }
@@ -98,4 +103,11 @@ pub struct ExternalEndpoint {
 
 const fn client_port() -> u16 {
     2181
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum TrafficDistribution {
+    PreferSameZone,
+    PreferSameNode,
+    PreferClose,
 }

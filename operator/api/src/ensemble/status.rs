@@ -341,6 +341,9 @@ pub struct MemberStatus {
     /// Last entry in the member's log. Shown while there is no leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<LogEnd>,
+    /// True if the member's history conflicts with another member's. A recovery then prefers another member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_conflict: Option<bool>,
     /// True if the tree is too large for the memory or volume of a member. Backups then prefer another member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub low_on_space: Option<bool>,

@@ -57,7 +57,6 @@ pub fn backup(request: &Request, ensemble: &Ensemble, member: &str, now: Timesta
     ];
     let command = ["zkd", "backup"].map(str::to_owned).into_iter();
     let command = command.chain(arguments.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]));
-    // An older image would ignore a variable, and take its snapshot too early. It refuses this flag.
     let command = command.chain(request.awaits_stop.then(|| "--after-stop".to_owned()));
     let mut annotations = BTreeMap::from([(MEMBER_ANNOTATION.to_owned(), member.to_owned())]);
     annotations

@@ -1,6 +1,4 @@
-//! Recognizes the pod templates that earlier releases created, and computes the corrections for their claims. Pure.
-
-pub mod release_0_1;
+//! Computes the corrections for the claims that earlier releases created. Pure.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;

@@ -40,10 +40,12 @@ use crate::ensemble::observe::placement::Placement;
 use crate::ensemble::observe::policies::Policies;
 use crate::ensemble::observe::volumes::Volumes;
 use crate::error::Error;
+use crate::job::objects::server;
 use crate::kubernetes::warnings::Warnings;
 use crate::kubernetes::{pages, pods};
 use crate::model::ensemble::{Ensemble, MEMBERS_MAX};
 use crate::model::ownership::{OfChart, Ownership};
+use crate::model::too_old;
 
 /// The result of one observation. [`Observation::observed`] turns it into the plan's input.
 #[cfg_attr(test, derive(Default))]
@@ -89,9 +91,16 @@ pub struct Observation {
     /// Whether a new StatefulSet is due, but the API server refuses it or an object that its pods need, or a claim is
     /// `taken`.
     pub is_next_set_refused: bool,
+    /// A version of the members or of the spec that this operator does not run.
+    pub too_old: Option<String>,
 }
 
 impl Observation {
+    /// Whether the pods' template and the objects around the pods must not change.
+    pub fn is_frozen(&self, ensemble: &Ensemble) -> bool {
+        ensemble.spec.suspend || self.too_old.is_some()
+    }
+
     /// Returns the member that a request of `zke` names, if its ticket is unused and the ensemble is not suspended.
     pub fn member_with_ticket(&self, ensemble: &Ensemble, pod: &str, ticket: u32) -> Option<Member> {
         let ordinal = ensemble.names.pod_ordinal(pod).filter(|_| !ensemble.spec.suspend)?;
@@ -167,6 +176,11 @@ impl Observation {
         // The leader is asked later, so its view is newer than the result of the safety backup.
         let in_place = Box::pin(InPlace::read(client, ensemble, target)).await?;
         let silent = silences.iter().map(|(ordinal, silence)| (*ordinal, silence.cause.clone())).collect();
+        let versions = pods.iter().filter_map(|(ordinal, pod)| {
+            let reported = answers.get(ordinal).map(|answer| answer.version.as_str());
+            reported.or_else(|| too_old::version_of(ensemble, server(pod.spec.as_ref()?)?.image.as_ref()?))
+        });
+        let too_old = too_old::find(ensemble, versions);
         let mut observation = Self {
             stateful_set,
             budget,
@@ -193,6 +207,7 @@ impl Observation {
             lowering_failure: None,
             policies: Policies::default(),
             is_next_set_refused: false,
+            too_old,
         };
         observation.unlabelled = labels::read(&pod_api, names, observation.ordinals_without_pod()).await;
         (observation.volumes, observation.external, observation.placement) = tokio::join!(

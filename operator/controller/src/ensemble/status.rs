@@ -73,11 +73,13 @@ pub fn next(
         config_map: names.discovery(),
         external: observation.external.clone(),
     });
-    status.target_version = Some(ensemble.version.clone());
+    if observation.too_old.is_none() {
+        status.target_version = Some(ensemble.version.clone());
+    }
     if *decision == Decision::Done {
         status.settled_version = status.target_version.clone();
     }
-    if !ensemble.spec.suspend {
+    if !observation.is_frozen(ensemble) {
         template.latch(&mut status, observation.update_revision(template));
     }
     follow_spec(&mut status, ensemble, now);

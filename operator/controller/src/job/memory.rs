@@ -6,7 +6,6 @@ use kube::api::ObjectMeta;
 use zke_api::Quantity;
 
 use crate::job::{self, CONTAINER, outcome};
-use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::pod::pod_template;
 
@@ -25,12 +24,7 @@ pub fn member_limit(ensemble: &Ensemble) -> Option<u64> {
 pub fn resources(ensemble: &Ensemble, tree_bytes: Option<u64>) -> ResourceRequirements {
     let member_bytes = member_limit(ensemble).unwrap_or(u64::MAX);
     let needed = tree_bytes.map(|tree| tree.saturating_add(tree / MARGIN_SHARE + FIXED_BYTES));
-    // For an older server, only the limit of its container shows that the tree does not fit a member.
-    let Some(needed) =
-        needed.filter(|needed| *needed <= member_bytes || Capability::TreeMemory.is_in(&ensemble.version))
-    else {
-        return pod_template::resources(&ensemble.spec.resources);
-    };
+    let Some(needed) = needed else { return pod_template::resources(&ensemble.spec.resources) };
     // A tree that needs more than a member is refused anyway, and the namespace may not admit a larger pod.
     let needed = needed.div_ceil(1 << 20).min(member_bytes >> 20);
     let mut resources = job::resources(&ensemble.spec.job_resources);
@@ -77,7 +71,6 @@ mod tests {
             ("", Some(4_000), ["1024Mi", "1024Mi"]),
             ("", None, ["900Mi", "1Gi"]),
             ("jobResources: {memory: 2Gi}", Some(4_000), ["2Gi", "2Gi"]),
-            ("jobResources: {memory: 2Gi}, version: 0.2.0", Some(4_000), ["900Mi", "1Gi"]),
         ] {
             let manifest = format!(
                 "{{apiVersion: zkensemble.dev/v1alpha1, kind: ZkEnsemble, metadata: {{name: zk}}, spec: {{replicas: 1, \

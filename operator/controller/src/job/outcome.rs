@@ -179,24 +179,13 @@ fn reported_failure(pod: &Pod) -> Option<JobFailure> {
     let Some(terminated) = terminated else {
         return Some(job_failure("PodDied", format!("pod {name} failed before it started")));
     };
-    if refused_word(terminated, "unexpected argument") == Some("--chart") {
-        let message = "the server's image cannot move an ensemble from the chart: use version 0.6.0 or later";
-        return Some(JobFailure::of(Reason::ImageTooOld, message));
-    }
     if let Some(flag) = refused_word(terminated, "unexpected argument") {
-        let message = format!(
-            "the server's image has no flag {flag}: buckets, encryption and subtrees need a newer version of the ensemble"
-        );
+        let message = format!("the server's image has no flag {flag}: use a newer version of the ensemble");
         return Some(JobFailure::of(Reason::ImageTooOld, message));
     }
     if let Some(command) = refused_word(terminated, "unrecognized subcommand") {
         let message =
             format!("the server's image has no command zkd {command}: use a newer version of the ensemble");
-        return Some(JobFailure::of(Reason::ImageTooOld, message));
-    }
-    if refused_word(terminated, "invalid value").is_some_and(|value| value.starts_with("gs://")) {
-        let message =
-            "the server's image cannot use Google Cloud Storage: use version 0.4.0 or later of the ensemble";
         return Some(JobFailure::of(Reason::ImageTooOld, message));
     }
     let code = terminated.exit_code;

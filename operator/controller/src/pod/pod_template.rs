@@ -28,7 +28,7 @@ pub const TLS_PATH: &str = "/etc/zkd-tls";
 const CONFIG_PATH: &str = "/etc/zkd";
 pub const CONFIG_HASH_ANNOTATION: &str = "zkensemble.dev/config-hash";
 /// The ports that Linkerd's proxy leaves alone. It would move their traffic to its own port, which the NetworkPolicy closes.
-pub const UNMESHED_PORTS_ANNOTATIONS: [&str; 2] =
+const UNMESHED_PORTS_ANNOTATIONS: [&str; 2] =
     ["config.linkerd.io/skip-inbound-ports", "config.linkerd.io/skip-outbound-ports"];
 /// The grace period of a member's pod. Draining ends after 2 s; the rest of the time is for a slow last flush.
 pub const TERMINATION_GRACE_PERIOD_S: i64 = 30;
@@ -151,7 +151,7 @@ pub fn resources(asked: &Resources) -> ResourceRequirements {
 }
 
 /// Returns what the user asks for, without defaults.
-pub fn requested_resources(asked: &Resources) -> ResourceRequirements {
+fn requested_resources(asked: &Resources) -> ResourceRequirements {
     let quantities = |amounts: &BTreeMap<String, zke_api::Quantity>| {
         let amounts = amounts.iter().map(|(name, amount)| (name.clone(), amount.into()));
         Some(amounts.collect()).filter(|amounts: &BTreeMap<_, _>| !amounts.is_empty())

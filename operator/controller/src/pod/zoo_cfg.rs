@@ -21,14 +21,14 @@ pub struct ZooCfg {
 
 impl ZooCfg {
     pub fn of(mut text: String) -> Self {
-        let digest = Sha256::digest(text.as_bytes());
-        let hash = digest.iter().take(8).fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"));
+        let hash = hex::encode(&Sha256::digest(text.as_bytes())[..8]);
         text.push_str(&format!("zke.configHash={hash}\n"));
         Self { text, hash }
     }
 }
 
 /// Renders all settings as one file.
+#[cfg(test)]
 pub fn render(ensemble: &Ensemble) -> ZooCfg {
     ZooCfg::of(settings(ensemble))
 }

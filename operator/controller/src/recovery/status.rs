@@ -3,14 +3,13 @@
 //! A ZkRecovery for an ensemble that serves is rejected permanently, so a manifest left in Git cannot start a recovery
 //! later.
 
-use std::cmp::Reverse;
-
 use jiff::Timestamp;
 use zke_api::RecoveryPhase::{Pending, Rejected, Running, Succeeded};
 use zke_api::{
     Candidate, Recovered, RecoveryPhase, ZkEnsemble, ZkEnsembleStatus, ZkRecovery, ZkRecoverySpec,
     ZkRecoveryStatus, condition,
 };
+use zke_plan::{History, LogRank, newest_first};
 use zke_report::RESTART_ADVICE;
 
 use crate::kubernetes::conditions::{Progress, set_progress};
@@ -68,11 +67,14 @@ fn follow(status: &mut ZkRecoveryStatus, spec: &ZkRecoverySpec, ensemble: &ZkEns
         status.result = ensemble.recoveries.last().cloned();
         return;
     }
-    let members = ensemble.members.iter();
-    status.candidates = members
-        .filter_map(|member| Some(Candidate { member: member.name.clone(), log: member.log? }))
-        .collect();
-    status.candidates.sort_by_key(|candidate| Reverse(candidate.log));
+    let logs = ensemble.members.iter().filter_map(|member| Some((member, member.log?)));
+    let ranked = newest_first(logs, |(member, log)| LogRank {
+        history: History::of(member.history_conflict == Some(true)),
+        term: log.term,
+        index: log.index,
+    });
+    status.candidates =
+        ranked.into_iter().map(|(member, log)| Candidate { member: member.name.clone(), log }).collect();
 }
 
 fn judge(
@@ -196,6 +198,14 @@ mod tests {
             assert_eq!((status.phase, status.conditions[0].reason.as_str()), (phase, reason));
             assert_eq!(status.candidates[0].member, "zk-1");
         }
+    }
+
+    #[test]
+    fn a_member_with_a_conflicting_history_is_the_last_candidate() {
+        let mut ensemble = ensemble("False");
+        ensemble.status.as_mut().unwrap().members[1].history_conflict = Some(true);
+        let status = next(&recovery("minWait", json!("0s")), Some(&ensemble), 0, Timestamp::UNIX_EPOCH);
+        assert_eq!(Vec::from_iter(status.candidates.iter().map(|it| it.member.as_str())), ["zk-0", "zk-1"]);
     }
 
     #[test]

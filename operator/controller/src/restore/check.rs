@@ -9,14 +9,13 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::RestorePhase::{Failed, Pending};
 use zke_api::{CheckedArchive, NAME_LABEL, Quantity, StoredArchive, ZkRestore, ZkRestoreStatus};
-use zke_report::{Reason, Report};
+use zke_report::Report;
 
 use crate::error::Error;
 use crate::job::finding::Finding;
 use crate::job::outcome::{self, JobFailure};
 use crate::job::{check, objects};
 use crate::kubernetes::pages;
-use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::model::restores::object_name;
 use crate::restore::verdict::{Stop, Verdict};
@@ -34,12 +33,6 @@ pub async fn check(
     ensemble: &Ensemble,
     status: &mut ZkRestoreStatus,
 ) -> Result<(CheckedArchive, Job), Stop> {
-    if let Some(version) = Capability::RestoreInPlace.lacking(&ensemble.status) {
-        return Err(refusal(
-            &Reason::ImageTooOld.to_string(),
-            &format!("members of version {version} cannot be restored in place: raise spec.version"),
-        ));
-    }
     let backup = jobs::named_backup(client, restore).await?;
     let mut archive = moment::archive(client, restore, ensemble, backup.as_ref(), status).await?;
     archive.memory_bytes =

@@ -11,7 +11,6 @@ use zke_report::Reason;
 use crate::job::finding::Finding;
 use crate::job::outcome::JobFailure;
 use crate::job::{self, check, objects};
-use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::model::restores::object_name;
 use crate::restore::jobs;
@@ -24,7 +23,7 @@ pub async fn tree_bytes(
     ensemble: &Ensemble,
     archive: &StoredArchive,
 ) -> Result<Result<Option<u64>, JobFailure>, Stop> {
-    if archive.memory_bytes.is_some() || !Capability::TreeMemory.is_in(&ensemble.version) {
+    if archive.memory_bytes.is_some() {
         return Ok(Ok(archive.memory_bytes));
     }
     let mut pod = job::archive::pod(ensemble, archive, "verify", Vec::new());

@@ -7,6 +7,7 @@ use zke_api::{ZkRestoreSpec, ZkRestoreStatus};
 use crate::error::Error;
 use crate::kubernetes::conditions::{Progress, set_progress};
 use crate::model::ensemble::Ensemble;
+use crate::model::too_old;
 
 #[derive(Debug)]
 pub struct Verdict {
@@ -79,6 +80,15 @@ pub fn admit(spec: &ZkRestoreSpec, ensemble: &Ensemble) -> Result<(), Verdict> {
             "has not served clients yet; spec.bootstrap.restore gives a new ensemble its data",
         ));
     };
+    let versions = ensemble.status.members.iter().filter_map(|member| member.version.as_deref());
+    if let Some(version) = too_old::find(ensemble, versions) {
+        let message = format!(
+            "the operator changed nothing, because ZkEnsemble {name} has zkd {version}, which is too old for \
+             it. Update the ensemble, and then create another ZkRestore. {}",
+            too_old::advice()
+        );
+        return Err(Verdict::new(Rejected, "VersionTooOld", message));
+    }
     if spec.confirm_ensemble_id.as_ref().is_some_and(|confirmed| confirmed != id) {
         let message = format!(
             "the operator changed nothing, because spec.confirmEnsembleID is not the present id of \

@@ -23,7 +23,6 @@ use crate::error::Error;
 use crate::job::destination::keys_revision;
 use crate::job::outcome::{JobFailure, job_failure, valid_reason};
 use crate::job::{objects, schedules};
-use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::model::rebuild::{HIBERNATES, SUSPENDED};
 use crate::text::shortened;
@@ -171,18 +170,12 @@ async fn refusal(
     let names = &ensemble.names;
     let first =
         schedules::with_log(client, &names.namespace, &names.name).await?.map(|first| first.name_any());
-    if let Some(first) = first.filter(|first| *first != schedule.name_any()) {
+    Ok(first.filter(|first| *first != schedule.name_any()).map(|first| {
         let message = format!(
             "ZkBackupSchedule {first} already archives the log of {}, so this one only makes backups: remove spec.log from one of them",
             names.name
         );
-        return Ok(Some(job_failure("LogArchivedElsewhere", message)));
-    }
-    Ok(Capability::LogArchive.lacking(&ensemble.status).map(|version| {
-        let message = format!(
-            "servers of {version} cannot archive their log, so only backups are made: upgrade the ensemble"
-        );
-        JobFailure::of(Reason::ImageTooOld, message)
+        job_failure("LogArchivedElsewhere", message)
     }))
 }
 

@@ -22,7 +22,6 @@ use crate::job::finding::Finding;
 use crate::job::outcome::{JobFailure, job_failure};
 use crate::job::outline::Outline;
 use crate::job::{self, Mount, REPORT_PATH, archive, check, objects};
-use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::schedule::log;
 use crate::schedule::observe::Observation;
@@ -47,8 +46,6 @@ const MANAGED_PER_ARGUMENT: usize = 10_000;
 /// The state of the survey after one step.
 pub enum State {
     Idle,
-    /// The servers cannot list a destination.
-    Unsupported(JobFailure),
     Running,
     Ended(Box<Survey>, Result<Vec<Period>, JobFailure>),
 }
@@ -117,10 +114,6 @@ async fn step(
     }
     if !is_due {
         return Ok(State::Idle);
-    }
-    if let Some(version) = Capability::Listing.lacking(&observation.ensemble) {
-        let message = format!("servers of {version} are too old to list backups. Upgrade the ensemble");
-        return Ok(State::Unsupported(JobFailure::of(Reason::ImageTooOld, message)));
     }
     let Some(ensemble) = objects::ensemble(client, &namespace, &schedule.spec.ensemble_ref.name).await?
     else {

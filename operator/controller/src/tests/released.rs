@@ -91,3 +91,9 @@ where
     writer.apply_watcher_event(&Event::Apply(DeserializeGuard(Ok(object))));
     Ok(vec![store])
 }
+
+#[test]
+fn the_operator_runs_the_latest_release_and_no_earlier_one() {
+    let minor = |version| zke_api::version::numbers(version)[..2].to_vec();
+    assert_eq!(minor(zke_api::version::OLDEST), minor(zke_releases::LATEST.version));
+}

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use zke_api::{TlsMode, ZkUser};
+use zke_config::java_options::has_placeholder;
 
 use crate::access::files::Files;
 use crate::access::sources;
@@ -26,7 +27,7 @@ pub fn with_certificate(user: &ZkUser, known: &Data, ca: &Pair, now: Timestamp) 
 }
 
 /// Returns the content of the Secret for a user with a password. An existing password is kept, even one that a person
-/// has written.
+/// has written. There is no `jaas.conf` if Java would read another password from it.
 pub fn with_password(user: &ZkUser, known: &Data, random: u128) -> Result<Data, Error> {
     let unusable = |problem| Error::Source { secret: secret_name(user), field: "secretName", problem };
     let password = match known.get("password") {
@@ -38,8 +39,9 @@ pub fn with_password(user: &ZkUser, known: &Data, random: u128) -> Result<Data, 
         "Client {{\n  org.apache.zookeeper.server.auth.DigestLoginModule required\n  \
          username=\"{name}\"\n  password=\"{quoted}\";\n}};\n"
     );
-    let entries = [("username", name), ("password", password), ("jaas.conf", jaas)];
-    Ok(entries.map(|(key, value)| (key.to_owned(), bytes(&value))).into())
+    let jaas = (!has_placeholder(&password)).then_some(("jaas.conf", jaas));
+    let entries = [("username", name), ("password", password)].into_iter().chain(jaas);
+    Ok(entries.map(|(key, value)| (key.to_owned(), bytes(&value))).collect())
 }
 
 /// Adds the addresses and the CA with which a client finds and trusts the members, as they run now.
@@ -93,6 +95,8 @@ pub fn hold_back(
     };
     let waits = is_replaced && !(is_passed && is_read);
     if waits {
+        // The known password may have no such file.
+        data.remove("jaas.conf");
         keep(data, known, &["password", "jaas.conf", "tls.crt", "tls.key", "keystore.pem"]);
     }
     waits
@@ -163,6 +167,19 @@ mod tests {
                 assert!(data == contents[expected], "{passed} {access}");
             }
         }
+    }
+
+    #[test]
+    fn a_password_that_java_would_expand_has_no_jaas_file_also_while_the_next_one_waits() {
+        let manifest = "{metadata: {name: app}, spec: {ensembleRef: {name: zk}}}";
+        let user = crate::tests::from_yaml(manifest).unwrap();
+        let [known, mut next] = ["x7${Qz}!k", "x7${Qz"].map(|password| {
+            with_password(&user, &Data::from([("password".to_owned(), bytes(password))]), 0).unwrap()
+        });
+        assert_eq!(Vec::from_iter(known.keys()), ["password", "username"]);
+        assert!(text(&next, "jaas.conf").unwrap().contains("password=\"x7${Qz\";"));
+        assert!(hold_back(&mut next, &known, None, &ensemble("Optional", "revision: a"), &Files::default()));
+        assert!(next == known);
     }
 
     #[test]

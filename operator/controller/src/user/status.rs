@@ -6,6 +6,7 @@ use kube::ResourceExt;
 use zke_admin::users::UsersFile;
 use zke_api::condition::{self, AVAILABLE, READY, STALLED, condition};
 use zke_api::{Authentication, ZkEnsembleStatus, ZkUser, ZkUserStatus};
+use zke_config::java_options::has_placeholder;
 
 use crate::access::users::{Credential, USERS_MAX, secret_name};
 use crate::error::Error;
@@ -24,6 +25,8 @@ pub enum State {
     /// The members have not read the credentials yet.
     NotRead,
     Accepted,
+    /// The members accept the password, but Java would read another one from a JAAS file.
+    AcceptedWithoutJaas,
     Failed(Error),
 }
 
@@ -63,14 +66,23 @@ impl State {
             && ensemble.access.iter().any(|it| it.revision == file.revision && it.waiting_for.is_empty());
         // The revision also changes when other users change.
         let was_read = user.status.iter().any(|status| condition::is_true(&status.conditions, READY));
-        if is_read || was_read { Self::Accepted } else { Self::NotRead }
+        match credential {
+            _ if !is_read && !was_read => Self::NotRead,
+            Some(Credential::Password { password, .. }) if has_placeholder(&password) => {
+                Self::AcceptedWithoutJaas
+            }
+            _ => Self::Accepted,
+        }
     }
 
     pub fn report(&self, user: &ZkUser, status: &mut ZkUserStatus, now: Timestamp) {
         let (reason, message) = self.reason_and_message(user);
         let said =
             |type_, holds| condition(type_, holds, reason, &message, user.metadata.generation, Time(now));
-        condition::set(&mut status.conditions, said(READY, matches!(self, Self::Accepted)));
+        condition::set(
+            &mut status.conditions,
+            said(READY, matches!(self, Self::Accepted | Self::AcceptedWithoutJaas)),
+        );
         if matches!(self, Self::NotOffered | Self::Shadowed | Self::Failed(_)) {
             condition::set(&mut status.conditions, said(STALLED, true));
         } else {
@@ -115,6 +127,14 @@ impl State {
             Self::Accepted => {
                 ("Accepted", format!("{ensemble} accepts the credentials in Secret {}", secret_name(user)))
             }
+            Self::AcceptedWithoutJaas => (
+                "AcceptedWithoutJaas",
+                format!(
+                    "{ensemble} accepts the password in Secret {}. The Secret has no jaas.conf, because Java would \
+                     replace ${{...}} in the password. For clients that need that file, choose another password",
+                    secret_name(user)
+                ),
+            ),
             Self::Failed(error) => (error.reason(), error.chain()),
         }
     }
@@ -128,15 +148,18 @@ mod tests {
     fn a_user_is_ready_only_after_all_members_have_read_its_password() {
         let manifest = "{metadata: {name: app}, spec: {ensembleRef: {name: zk}, authentication: Password}}";
         let user: ZkUser = crate::tests::from_yaml(manifest).unwrap();
-        let reason = |file: &str, access: &str| {
+        let reason_for = |password: &str, file: &str, access: &str| {
             let available =
                 serde_json::json!(condition(AVAILABLE, true, "", "", None, Time(Timestamp::UNIX_EPOCH)));
             let status = format!("{{conditions: [{available}], access: {access}}}");
             let (file, status) =
                 (crate::tests::from_yaml(file).unwrap(), crate::tests::from_yaml(&status).unwrap());
-            let credential = Credential::Password { user: "app".into(), password: "new".into() };
+            let credential = Credential::Password { user: "app".into(), password: password.into() };
             State::of(&user, Some(credential), &file, &status).reason_and_message(&user).0
         };
+        let reason = |file, access| reason_for("new", file, access);
+        let expanded = "{revision: b, requested: {app: '${a}'}}";
+        assert_eq!(reason_for("${a}", expanded, "{revision: b}"), "AcceptedWithoutJaas");
         let passed = "{revision: b, requested: {app: new}}";
         assert_eq!(reason("{revision: a, requested: {app: old}}", "{revision: a}"), "WaitingForEnsemble");
         assert_eq!(reason(passed, "{revision: a}"), "WaitingForMembers");

@@ -145,3 +145,13 @@ fn a_huge_stateful_set_is_scaled_back_and_its_size_is_not_latched() {
     let decision = zke_plan::plan(&observed, &desired, None);
     assert!(matches!(&decision, Decision::Act(Step::Begin(begun)) if begun.replicas == 32), "{decision:?}");
 }
+
+#[test]
+fn an_ensemble_that_is_too_old_can_only_hibernate() {
+    let old = |situation: Situation| situation.with(|s| s.observed.too_old = Some("0.5.0".to_owned()));
+    for situation in [Situation::new(3), Situation::growing(), asleep().with(|s| s.desired.hibernate = false)]
+    {
+        old(situation).waits(Reason::VersionTooOld { version: "0.5.0".to_owned() });
+    }
+    old(tired(Some(remembered(OperationKind::Hibernate)))).acts(Step::SetReplicas { from: Some(3), to: 0 });
+}

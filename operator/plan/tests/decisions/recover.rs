@@ -136,7 +136,7 @@ fn a_majority_of_the_old_ensemble_that_returns_is_reported_and_keeps_its_data() 
 
 #[test]
 fn a_recovery_waits_for_a_member_whose_log_is_unknown() {
-    lost().with(|s| drop(s.observed.logs.remove(&1))).waits(Reason::VersionTooOld { ordinal: 1 });
+    lost().with(|s| drop(s.observed.logs.remove(&1))).waits(Reason::PodsPending { ordinals: vec![1] });
 }
 
 #[test]
@@ -182,4 +182,63 @@ fn a_member_with_a_conflicting_history_is_no_part_of_a_majority() {
             ..Operation::new(OperationKind::Recover, 5, FRESH)
         },
     ));
+}
+
+#[test]
+fn a_member_with_a_conflicting_history_survives_only_if_it_is_named_or_the_last_one() {
+    let begin = |ordinal| {
+        Step::Begin(Operation {
+            seed: Some(member_id(ordinal)),
+            abandoned: Some(OURS),
+            ..Operation::new(OperationKind::Recover, 5, FRESH)
+        })
+    };
+    let isolated = || lost().with(|s| s.observed.claims.entry(1).or_default().history_conflict = true);
+    isolated().acts(begin(0));
+    isolated().with(|s| s.observed.consent = Some(Consent { survivor: Some(1) })).acts(begin(1));
+    isolated().with(|s| s.observed.disks.extend([(0, disk(0, DiskState::Blank))])).acts(begin(1));
+}
+
+#[test]
+fn the_voters_in_a_conflicting_log_do_not_hide_an_intact_majority() {
+    lost()
+        .with(|s| {
+            s.observed.disks.insert(2, disk(2, DiskState::Member));
+            s.observed.claims.entry(2).or_default().history_conflict = true;
+            s.observed.logs.values_mut().for_each(|log| log.voter_sets = vec![ids(0..3)]);
+            s.observed.logs.insert(2, log(9, 990));
+        })
+        .waits(Reason::MajorityIntact);
+}
+
+#[test]
+fn a_restored_copy_is_part_of_a_majority_only_while_all_voters_answer() {
+    let restored = || {
+        Situation::running(3).with(|s| {
+            s.observed.leader = None;
+            s.observed.pods.values_mut().for_each(|pod| pod.state = PodState::Running);
+            let log = |index| Log { term: 4, index, voter_sets: vec![ids(0..3)] };
+            s.observed.logs = [(0, log(100)), (1, log(900)), (2, log(950))].into();
+            s.observed.claims.entry(0).or_default().restored_copy = true;
+        })
+    };
+    let consent = |s: &mut Situation| s.observed.consent = Some(Consent { survivor: None });
+    restored().waits(Reason::NoLeader);
+    restored().with(consent).waits(Reason::MajorityIntact);
+
+    let incomplete = || {
+        restored().with(|s| {
+            s.observed.disks.remove(&2);
+            s.observed.logs.remove(&2);
+        })
+    };
+    let reason = Reason::VolumesRestored { ordinals: vec![0] };
+    assert!(reason.to_string().contains("ZkRecovery"));
+    incomplete().waits(reason);
+    incomplete().with(consent).waits(Reason::MembersNotFenced { ordinals: vec![2] });
+    incomplete().with(consent).with(|s| drop(s.observed.claims.remove(&2))).acts(Step::Begin(Operation {
+        seed: Some(member_id(1)),
+        abandoned: Some(OURS),
+        ..Operation::new(OperationKind::Recover, 3, FRESH)
+    }));
 }

@@ -59,6 +59,7 @@ impl Situation {
             fault_ages: BTreeMap::new(),
             class_missing: false,
             due_apply_level: None,
+            too_old: None,
             logs: BTreeMap::new(),
             former_ids: BTreeSet::new(),
             consent: None,

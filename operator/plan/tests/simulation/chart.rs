@@ -76,6 +76,7 @@ impl World {
         if chart.members.write(&mut chart.random, faults) {
             assert_eq!(chart.served, None, "M2: the chart serves after the new ensemble");
         }
+        chart.jobs.ignores_conflicts = self.mutant == Some(Mutant::ChecksIgnoreConflicts);
         chart.jobs.run(&mut chart.members, &mut chart.random, faults, now);
         if chart.import_ends_at.take_if(|end| *end <= now).is_some() {
             self.restore = None;

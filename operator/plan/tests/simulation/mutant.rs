@@ -109,6 +109,8 @@ pub enum Mutant {
     ChoosesWithoutMajority,
     /// The marks on the claims of the chart are ignored, so their data is imported again.
     ImportsTwice,
+    /// The check of an isolated member's claim passes, and reports its log.
+    ChecksIgnoreConflicts,
 }
 
 impl Mutant {
@@ -158,7 +160,7 @@ impl Mutant {
         Self::ServesDuringRestore,
     ];
 
-    pub const OF_MOVES: [Self; 9] = [
+    pub const OF_MOVES: [Self; 10] = [
         Self::ServesWithoutSeal,
         Self::TrustsTheSeal,
         Self::AdoptsAbandonedClaims,
@@ -168,6 +170,7 @@ impl Mutant {
         Self::StopsBeforeCheck,
         Self::ChoosesWithoutMajority,
         Self::ImportsTwice,
+        Self::ChecksIgnoreConflicts,
     ];
 
     /// Whether the mutant only prevents progress. All other mutants must be detected by the damage that they cause, so

@@ -23,8 +23,6 @@ pub struct Restores {
     /// The state of the safety backup, and the number of writes that it contains.
     safety_backup: (JobState, u64),
     safety_backup_fails: bool,
-    /// The image takes its snapshot at once, whether clients are served or not.
-    has_old_image: bool,
     /// The pod of the safety backup finds no node.
     lacks_node: bool,
     /// The safety backup has not taken its snapshot yet.
@@ -75,7 +73,6 @@ impl World {
                 accepts_loss: asked.accepts_loss,
             }),
             safety_backup: self.restores.safety_backup.0,
-            backup_awaits_stop: !self.restores.has_old_image,
             has_ready_member: false,
             overdue: self.ticks > self.restores.began_at + DEADLINE,
             stopped_ids: self.status.stopped_ids.clone(),
@@ -107,7 +104,7 @@ impl World {
 
     pub(crate) fn create_safety_backup(&mut self) {
         self.restores.safety_backup = (JobState::Waiting, self.restores.writes);
-        self.restores.awaits_stop = !self.restores.has_old_image;
+        self.restores.awaits_stop = true;
     }
 
     /// Records the beginning and the end of a restore, before the status gets its next operation.
@@ -189,7 +186,6 @@ fn run_with_faults(seed: u64, mutant: Option<Mutant>) -> World {
     let mut world = running(seed, [1, 3, 3, 5][people.below(4)]);
     (world.faults, world.mutant) = (true, mutant);
     world.restores.skips_backup = seed % 4 == 3;
-    world.restores.has_old_image = seed.is_multiple_of(3);
     for _ in 0..ROUNDS_WITH_FAULTS {
         if people.one_in(40) && !world.is_in(OperationKind::PrepareRestore) {
             world.ask_to_restore(people.one_in(2));
@@ -298,31 +294,26 @@ fn a_member_that_is_away_delays_nothing_and_loses_its_old_tree_when_it_returns()
 }
 
 #[test]
-fn a_safety_backup_that_never_starts_ends_the_restore_and_stops_only_old_images() {
-    for has_old_image in [false, true] {
-        let mut world = running(0, 3);
-        (world.restores.has_old_image, world.restores.lacks_node) = (has_old_image, true);
-        world.ask_to_restore(false);
-        run_until(&mut world, |world, _| {
-            world.is_in(OperationKind::PrepareRestore) && world.ticks == world.restores.began_at + DEADLINE
-        });
-        assert_eq!(world.led().unwrap().serving, !has_old_image);
-        settle(&mut world);
-        assert_eq!(world.served_archive(), None);
-    }
+fn a_safety_backup_that_never_starts_ends_the_restore_and_stops_no_client() {
+    let mut world = running(0, 3);
+    world.restores.lacks_node = true;
+    world.ask_to_restore(false);
+    run_until(&mut world, |world, _| {
+        world.is_in(OperationKind::PrepareRestore) && world.ticks == world.restores.began_at + DEADLINE
+    });
+    assert!(world.led().unwrap().serving);
+    settle(&mut world);
+    assert_eq!(world.served_archive(), None);
 }
 
 #[test]
 fn a_safety_backup_is_not_used_if_members_have_served_since() {
-    for (has_old_image, state) in [(true, JobState::Running), (false, JobState::Succeeded)] {
-        let mut world = running(0, 3);
-        world.restores.has_old_image = has_old_image;
-        world.ask_to_restore(false);
-        run_until(&mut world, |_, next| *next == Decision::Act(Step::CreateSafetyBackup));
-        (world.restores.safety_backup.0, world.led().unwrap().serving) = (state, true);
-        settle(&mut world);
-        assert_eq!(world.served_archive(), None);
-    }
+    let mut world = running(0, 3);
+    world.ask_to_restore(false);
+    run_until(&mut world, |_, next| *next == Decision::Act(Step::CreateSafetyBackup));
+    (world.restores.safety_backup.0, world.led().unwrap().serving) = (JobState::Succeeded, true);
+    settle(&mut world);
+    assert_eq!(world.served_archive(), None);
 }
 
 #[test]

@@ -258,6 +258,7 @@ impl World {
         self.minted += 1;
         let mut observed = Observed {
             nodes: self.seen_nodes(&disks),
+            too_old: None,
             logs: self.seen_logs(&disks),
             fault_ages: BTreeMap::new(),
             class_missing: !self.storage.exists(),

@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteResponse};
 use openraft::{AsyncRuntime, Snapshot};
 use zke_storage::{LogId, StorageError};
 use zke_tree::MemberId;
@@ -79,6 +80,9 @@ impl<R: AsyncRuntime> Acceptor<R> {
         if certified_name.is_some_and(|name| name != hello.from_name) {
             return Err(Refusal::WrongCertificate);
         }
+        if let Some(ensemble) = hello.ensemble {
+            self.promises.caller.get_or_init(|| ensemble);
+        }
         // Any other stream would make a blank disk join.
         if hello.kind != StreamKind::Probe
             && self.promises.swap.as_ref().is_some_and(|swap| swap.is_undecided())
@@ -100,9 +104,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
         };
         let known = SenderInfo { retired, apply_level, name: name.as_deref() };
         // A blank disk records that it joins.
-        let checked = R::timeout(DISK_DEADLINE, self.core.member.check_hello(hello, known)).await;
-        let late = |_| StorageError::io("write to", "the data directory", io::ErrorKind::TimedOut.into());
-        checked.map_err(late).map_err(Refusal::Storage)?
+        let checked = after_disk::<R, _>(self.core.member.check_hello(hello, known).map(Ok)).await;
+        checked.map_err(|late| Refusal::Storage(StorageError::io("write to", "the data directory", late)))?
     }
 
     /// Serves a stream whose hello was accepted, until one side ends it.
@@ -248,20 +251,22 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let Some(request) = stream.incoming.recv().await else { return Ok(()) };
         let own_vote = self.vote();
         let answer = match kind {
-            StreamKind::Vote => {
-                let request = codec::decode_vote_request(request, own_vote).map_err(io::Error::other)?;
+            StreamKind::Vote | StreamKind::PreVote => {
+                let request = codec::decode_vote_request::<R>(request, own_vote).map_err(io::Error::other)?;
                 expect_own(&request.vote, from)?;
-                codec::encode_vote_response(&self.core.raft.vote(request).await.map_err(io::Error::other)?)
-            }
-            StreamKind::PreVote => {
-                let request = codec::decode_vote_request(request, own_vote).map_err(io::Error::other)?;
-                expect_own(&request.vote, from)?;
-                if request.vote.committed {
+                if kind == StreamKind::PreVote && request.vote.committed {
                     return self.serve_comparison(stream).await;
                 }
-                codec::encode_vote_response(
-                    &self.core.raft.pre_vote(request).await.map_err(io::Error::other)?,
-                )
+                let raft = &self.core.raft;
+                let response = if !self.history.claim.may_elect(request.last_log_id.map(from_raft)) {
+                    let own = raft.pre_vote(self.question()).await;
+                    own.map(|own| VoteResponse::new(own.vote, own.last_log_id, false))
+                } else if kind == StreamKind::Vote {
+                    raft.vote(request).await
+                } else {
+                    raft.pre_vote(request).await
+                };
+                codec::encode_vote_response(&response.map_err(io::Error::other)?)
             }
             _ => {
                 let request = codec::decode_transfer(request).map_err(io::Error::other)?;

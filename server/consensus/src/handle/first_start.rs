@@ -1,8 +1,8 @@
 //! The first start of an ensemble without an operator: with the `server.N` lines of a zoo.cfg, or with a
 //! single server.
 //!
-//! A single server creates its ensemble at once. Several servers check each other's disks until all
-//! participants are there, or a majority is there and the others are late. Then one of them gets a majority
+//! A single server creates its ensemble at once, unless it may belong to one that has grown. Several servers check each
+//! other's disks until all participants are there, or a setting lets a majority begin without the others. Then one of them gets a majority
 //! to agree on the new ensemble ([`crate::membership::founding`] makes the decisions) and initializes it, and the
 //! leader adds the other servers by the ids of their disks. After a crash in between, the next server that starts
 //! continues with what was agreed. But a server that has received a request for its vote is joining, and cannot
@@ -26,6 +26,7 @@ use crate::membership::founding::{
     self, Answer, Ballot, Decision, FoundingRequest, InitialConfig, InitialServer, Occupant, Record,
     UNKNOWN_ENSEMBLE, is_majority,
 };
+use crate::options::Configured;
 use crate::types::PeerNode;
 
 /// The time between two checks of the other servers.
@@ -40,6 +41,11 @@ const CHECKS_WITHOUT_LEADER: u32 = 3 * CHECKS_PER_QUESTION;
 /// The delay between the attempts of two servers to create the ensemble, in checks. This is two seconds, far longer
 /// than the creation takes.
 const CHECKS_PER_TURN: usize = 4;
+/// The number of checks, 5 s, for which a sole server listens for an ensemble. A leader calls a silent member several
+/// times a second, and members without a leader call for each election.
+const CHECKS_FOR_CALL: u32 = 10;
+const MAY_NOT_FOUND: &str = "with db.autocreate=false, this server only joins an ensemble: start the servers that have \
+    the data. To begin with an empty tree, create the file initialize in dataDir, and restart this server";
 
 impl<R: AsyncRuntime> MemberHandle<R> {
     /// Brings a blank disk into an ensemble, and returns when the disk belongs to one. The only participant creates its
@@ -59,7 +65,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let parts = &self.parts;
         let mut since: Option<R::Instant> = None;
         let (mut turns, mut told, mut before) = (0, String::new(), String::new());
-        let mut joining_checks = 0_u32;
+        let (mut joining_checks, mut sole_checks) = (0_u32, 0_u32);
         loop {
             self.swap_in(random, listed).await?;
             let identity = parts.core.member.identity();
@@ -71,6 +77,17 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 && alone.node.name == parts.core.member.name()
                 && identity.state != DiskState::Joining
             {
+                if identity.ensemble.is_none() {
+                    sole_checks = sole_checks.saturating_add(1);
+                    if let Some(why) = self.sole_obstacle(sole_checks).await? {
+                        if why != told {
+                            tracing::warn!(reason = why, "waiting to become a member");
+                            told = why;
+                        }
+                        R::sleep(CHECK_INTERVAL).await;
+                        continue;
+                    }
+                }
                 let ensemble = identity.ensemble.unwrap_or(random);
                 let voters = [(identity.member, alone.node.clone())].into();
                 self.initialize(ensemble, identity.member, voters).await?;
@@ -117,6 +134,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                 };
             }
             let why = match decision {
+                Decision::Found { .. } if !parts.core.options.may_found => MAY_NOT_FOUND.to_owned(),
                 Decision::Found { turn } if turns >= turn * CHECKS_PER_TURN => {
                     match self.found(random, listed, &answers, has_waited).await? {
                         None => continue,
@@ -147,6 +165,31 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
     }
 
+    /// Returns why the only server of a file creates no ensemble at this check. A `reconfig` does not change that file, so
+    /// an ensemble that has grown may count on this server.
+    async fn sole_obstacle(&self, check: u32) -> Result<Option<String>, AdminError> {
+        let Parts { core, promises, .. } = &*self.parts;
+        let options = &core.options;
+        let can_grow = options.settings.reconfig_enabled
+            && matches!(options.configured, Configured::ByClients { .. })
+            && !options.is_in_chart;
+        if can_grow && let Some(ensemble) = promises.caller.get() {
+            promises.meet(*ensemble).await.map_err(failed)?;
+        }
+        Ok(match promises.record().met.filter(|_| can_grow) {
+            Some(ensemble) => Some(format!(
+                "ensemble {ensemble} has called this server, so this blank disk waits until its leader adds it. If that \
+                 takes more than a minute, read the logs of its other servers. To begin with an empty tree instead, \
+                 stop them, and start this server with a new directory"
+            )),
+            None if !options.may_found => Some(MAY_NOT_FOUND.to_owned()),
+            None => (can_grow && check <= CHECKS_FOR_CALL).then(|| {
+                "with reconfigEnabled, a blank server first listens five seconds for the leader of an existing ensemble"
+                    .to_owned()
+            }),
+        })
+    }
+
     /// Like [`founding::decide`], with the reasons that fit this server's settings.
     pub(super) fn decide(
         &self,
@@ -157,8 +200,15 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let core = &self.parts.core;
         let mut decision = founding::decide(listed, core.member.name(), answers, has_waited);
         let in_chart = chart_lists::reason(answers).filter(|_| core.options.is_in_chart);
+        let way_on = match core.options.is_in_chart || self.swap().is_some() {
+            true => "",
+            false => {
+                ". If they have no data, zke.firstStartNeedsAll=false lets a majority begin with an empty tree"
+            }
+        };
         let incomplete =
             founding::lacks_servers(listed, answers).filter(|_| core.options.first_start_needs_all);
+        let incomplete = incomplete.map(|why| why + way_on);
         if let Decision::Outside { why, .. } | Decision::Wait { why } = &mut decision
             && let Some(reason) = in_chart.or(incomplete)
         {

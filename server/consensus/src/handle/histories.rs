@@ -35,8 +35,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     /// Shows this member's history to a leader, and follows its verdict. Raft takes no part.
     pub(super) async fn serve_comparison(&self, mut stream: FrameStream) -> io::Result<()> {
-        let outline = Some(after_disk::<R, _>(self.history.outline()).await?);
-        let answer = Answer { vote: self.vote(), outline, reports_disk: true }.encode::<R>();
+        let outline = after_disk::<R, _>(self.history.outline()).await?;
+        let answer = Answer { vote: self.vote(), outline }.encode::<R>();
         stream.outgoing.send(answer).await.map_err(|_| peer::closed())?;
         let Ok(Some(verdict)) = R::timeout(VERDICT_DEADLINE, stream.incoming.recv()).await else {
             return Ok(());
@@ -52,8 +52,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
 
     /// Whether Raft may handle a request that names these entries, and has this commit.
     ///
-    /// A leader of 0.3.0 or earlier compares no histories, and another leader may have committed entries here since a
-    /// comparison. This check keeps Raft from replacing them, but knows only their ids.
+    /// Another leader may have committed entries here since a comparison. This check keeps Raft from replacing them, but
+    /// knows only their ids.
     pub(super) fn may_follow(
         &self,
         vote: RaftVote,

@@ -79,13 +79,15 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         ensemble: EnsembleId,
         archived: Option<LogIndex>,
     ) -> Result<SealedLog, AdminError> {
-        use NotServing::{Diverged, Fenced, HistoryConflict, Retired};
+        use NotServing::{Diverged, Fenced, Foreign, HistoryConflict, Retired};
 
         let Parts { core, barriers, acceptor, .. } = &*self.parts;
         if core.member.identity().ensemble != Some(ensemble) {
             return Err(precondition(format!("this disk does not belong to ensemble {ensemble}")));
         }
-        if let Serving::No(reason @ (HistoryConflict | Fenced | Retired | Diverged)) = self.serving().get() {
+        if let Serving::No(reason @ (HistoryConflict | Fenced | Foreign | Retired | Diverged)) =
+            self.serving().get()
+        {
             return Err(precondition(reason.to_string()));
         }
         let time_ms = core.clock.wall_ms();

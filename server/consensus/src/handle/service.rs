@@ -275,6 +275,7 @@ impl Peer for Service {
         Ok(response)
     }
 
+    // For 0.6.0: it asks this before it sends frames.
     async fn accepts_frames(&self, _: Request<Nothing>) -> Result<Response<Nothing>, Status> {
         Ok(Response::new(Nothing {}))
     }

@@ -75,6 +75,8 @@ pub struct MemberStatus {
     /// Whether the committed history on this disk conflicts with that of a leader, or of another member while there is no
     /// quorum.
     pub history_conflict: bool,
+    /// Whether the disk may be a restored copy that has not caught up. It then votes only while all voters answer.
+    pub restored_copy: bool,
 }
 
 impl MemberStatus {
@@ -144,6 +146,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
             disagreements: leadership.disagreements(),
             log_reversions,
             history_conflict: core.member.is_isolated() || serving.latest().get().is_disputed(),
+            restored_copy: acceptor.history.claim.may_be_copy(),
         }
     }
 

@@ -78,9 +78,7 @@ impl MemberReport {
             Ok((MemberId(from.u64()?), Replication { lag_entries: from.u64()?, is_heard: from.bool()? }))
         });
         let replication = replication.collect::<Decoded<_>>()?;
-        let (is_ready, note) =
-            if from.is_at_end() { (true, String::new()) } else { (from.bool()?, from.string()?) };
-        let is_leaving = !from.is_at_end() && from.bool()?;
+        let (is_ready, note, is_leaving) = (from.bool()?, from.string()?, from.bool()?);
         Ok(MemberReport { term, last_zxid, low_on_space, replication, is_ready, note, is_leaving })
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use openraft::AsyncRuntime;
 use zke_net::causes::chain;
-use zke_tree::EnsembleId;
+use zke_tree::{EnsembleId, State};
 
 use crate::admin_error::{AdminError, failed};
 use crate::handle::restoration::{OldSessions, Restoration};
@@ -146,7 +146,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         listed: &[InitialServer],
         occupant: impl Fn(PeerNode) -> F,
     ) -> Result<HandBack, AdminError> {
-        let (servers, ensemble) = (self.all_servers(listed), self.parts.core.member.identity().ensemble);
+        let (servers, ensemble) =
+            (self.all_servers(listed).await, self.parts.core.member.identity().ensemble);
         let answers = self.ask_all(&servers, &FoundingRequest::HandBack).await?;
         if answers.iter().flatten().filter_map(Answer::standing).any(|it| it.phase.is_handing_back()) {
             let mut searches = Vec::new();
@@ -242,7 +243,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         // A member that serves only asks, so that two of them do not wake each other.
         let question =
             if core.member.is_handing_back() { FoundingRequest::HandBack } else { FoundingRequest::Swap };
-        let answers = self.ask_all(&self.all_servers(listed), &question).await?;
+        let answers = self.ask_all(&self.all_servers(listed).await, &question).await?;
         let (own, owned) = (swap.standing(), swap.clone());
         match way_back::next(own, core.member.identity().ensemble, &answers) {
             way_back::Step::Stop => self.begin_hand_back().await?,
@@ -288,10 +289,23 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         Ok(archives.run(archives.turn()?, stage).await?.0)
     }
 
-    /// The servers of the file, and the members that it lacks.
-    fn all_servers(&self, listed: &[InitialServer]) -> Vec<InitialServer> {
-        let members = self.status().members.into_values();
-        let unlisted = members.filter(|node| listed.iter().all(|server| server.node.name != node.name));
-        listed.iter().cloned().chain(unlisted.map(|node| InitialServer { node, votes: false })).collect()
+    /// The servers that take part in a hand-back: the members, and the servers of the file that no `reconfig` has removed.
+    async fn all_servers(&self, listed: &[InitialServer]) -> Vec<InitialServer> {
+        let core = &self.parts.core;
+        // In the chart, the configuration follows the file.
+        let configured =
+            core.replica.peek::<R, _>(State::configuration).await.filter(|_| !core.options.is_in_chart);
+        let members = self.status().members;
+        let remains = |server: &&InitialServer| {
+            let name = &server.node.name;
+            members.values().any(|node| node.name == *name)
+                || configured
+                    .as_ref()
+                    .is_none_or(|it| it.servers().any(|line| PeerNode::of(line).name == *name))
+        };
+        let unlisted =
+            members.values().filter(|node| listed.iter().all(|server| server.node.name != node.name));
+        let unlisted = unlisted.map(|node| InitialServer { node: node.clone(), votes: false });
+        listed.iter().filter(remains).cloned().chain(unlisted).collect()
     }
 }

@@ -7,7 +7,7 @@
 //!   verdict, if the history differs ──►
 //! ```
 //!
-//! No candidate has a committed vote. A member of 0.3.0 or earlier answers it as a pre-vote, without an outline.
+//! No candidate has a committed vote.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use openraft::AsyncRuntime;
@@ -21,9 +21,7 @@ use crate::types::{RaftVote, TypeConfig};
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub vote: RaftVote,
-    pub outline: Option<Outline>,
-    /// Whether the member exchanges reports about disks with heartbeats. One of 0.4.0 or earlier does not.
-    pub reports_disk: bool,
+    pub outline: Outline,
 }
 
 /// The message of a leader that lacks a part of the member's history.
@@ -39,19 +37,22 @@ impl Answer {
     pub(crate) fn encode<R: AsyncRuntime>(&self) -> Bytes {
         let refusal = VoteResponse::<TypeConfig<R>>::new(self.vote, None, false);
         let mut out = BytesMut::from(codec::encode_vote_response(&refusal));
-        if let Some(outline) = &self.outline {
-            outline.write(&mut out);
-            out.put_u8(self.reports_disk.into());
-        }
+        self.outline.write(&mut out);
+        // For 0.6.0: it sends reports about disks only after this byte.
+        out.put_u8(1);
         out.freeze()
     }
 
-    pub(crate) fn decode(bytes: Bytes) -> Decoded<Answer> {
+    /// Returns `None` for the shorter answer of a member that is too old.
+    pub(crate) fn decode(bytes: Bytes) -> Decoded<Option<Answer>> {
         let mut from = Decoder::new(bytes, "the outline of a history");
         let (vote, _last, _is_granted) = (from.vote()?, from.optional_log_id()?, from.bool()?);
-        let outline = if from.is_at_end() { None } else { Some(Outline::read(&mut from)?) };
+        if from.is_at_end() {
+            return Ok(None);
+        }
+        let outline = Outline::read(&mut from)?;
         // Further bytes are ignored, so that a later release can add some.
-        Ok(Answer { vote, outline, reports_disk: !from.is_at_end() && from.bool()? })
+        Ok((!from.is_at_end()).then_some(Answer { vote, outline }))
     }
 }
 
@@ -63,5 +64,25 @@ impl Verdict {
     pub(crate) fn decode(bytes: Bytes) -> Decoded<Verdict> {
         let known = [Verdict::Conflict, Verdict::Dispute].into_iter().find(|known| known.encode() == bytes);
         known.ok_or(DecodeError { what: "the verdict on a history" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft_rt_tokio::TokioRuntime as Tokio;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_without_its_outline_or_its_last_byte_is_of_an_old_member() {
+        let vote = RaftVote::new_committed(3, 7);
+        let outline =
+            Outline { incarnation: 2, committed: Some(5), samples: Vec::new(), commands: Vec::new() };
+        let whole = Answer { vote, outline: outline.clone() }.encode::<Tokio>();
+        assert_eq!(Answer::decode(whole.clone()).unwrap().unwrap().outline, outline);
+        let refusal = codec::encode_vote_response(&VoteResponse::<TypeConfig<Tokio>>::new(vote, None, false));
+        for old in [refusal, whole.slice(..whole.len() - 1)] {
+            assert!(Answer::decode(old).unwrap().is_none());
+        }
     }
 }

@@ -27,7 +27,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Raises the apply level if possible. Called when a member connects to the leader of `term`, and also regularly,
     /// so a lost proposal does no harm.
     pub(super) fn raise_apply_level(&self, term: u64) {
-        if !matches!(self.core.options.configured, Configured::ByOperator { .. })
+        if !matches!(self.core.options.configured, Configured::ByOperator)
             || !self.core.replica.summary().has_served
         {
             self.raise_apply_level_to(term, self.core.options.apply_level_max.unwrap_or(u32::MAX));

@@ -18,7 +18,7 @@ use crate::membership::chart_lists::ANNOUNCED_MS;
 use crate::membership::config_index;
 use crate::membership::configuration::disks::{self, BlankDisks, Finding};
 use crate::membership::configuration::plan::{self, Change, MemberView};
-use crate::membership::configuration::{file, same_lines, shown};
+use crate::membership::configuration::{file, published, same_lines, shown};
 use crate::membership::promises::Promises;
 use crate::options::Configured;
 use crate::raft::sync_tracker::SAMPLE_INTERVAL_MS;
@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
                     let resized = self.follow_chart(begun_ms).await;
                     self.follow_clients(first, &mut blank).await.and(resized)
                 }
-                Configured::ByOperator { client_port } => self.follow_operator(*client_port).await,
+                Configured::ByOperator => self.follow_operator().await,
             };
             match step {
                 Ok(()) => told.clear(),
@@ -129,7 +129,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
             voters,
             "the chart's servers have changed: updating /zookeeper/config"
         );
-        self.configure(configuration.version(), file::lines(&servers)).await
+        self.configure(configuration.version(), &servers).await
     }
 
     async fn follow_clients(&self, first: &[Server], blank: &mut BlankDisks) -> Result<(), AdminError> {
@@ -139,18 +139,21 @@ impl<R: AsyncRuntime> Reconciler<R> {
         // Try on every check, because other servers may have joined since the last one.
         self.start_serving_if_wanted();
         let Some(configuration) = self.core.replica.peek::<R, _>(State::configuration).await else {
-            return self.configure(Zxid(0), file::lines(first)).await;
+            return self.configure(Zxid(0), first).await;
         };
+        if configuration.servers().any(|server| published(server, &self.core.options) != *server) {
+            let servers: Vec<Server> = configuration.servers().cloned().collect();
+            return self.configure(configuration.version(), &servers).await;
+        }
         // If clients may change the configuration, their changes have priority over a file that may be
         // outdated.
         if !self.core.options.settings.reconfig_enabled
-            && let Some(lines) =
-                file::moved_lines(first, &configuration, |server| self.is_there(server, first))
+            && let Some(servers) = file::moved(first, &configuration, |server| self.is_there(server, first))
         {
             tracing::info!(
                 "server addresses have changed: updating /zookeeper/config from this server's configuration file"
             );
-            return self.configure(configuration.version(), lines).await;
+            return self.configure(configuration.version(), &servers).await;
         }
         let members = self.member_views(blank);
         let unfinished = self.core.membership().get_joint_config().get(1).cloned();
@@ -204,22 +207,25 @@ impl<R: AsyncRuntime> Reconciler<R> {
         !server.peer.host.is_loopback() || file.iter().all(|server| server.peer.host.is_loopback())
     }
 
-    async fn follow_operator(&self, client_port: u16) -> Result<(), AdminError> {
+    async fn follow_operator(&self) -> Result<(), AdminError> {
         let membership = self.core.membership();
         let [voters] = membership.get_joint_config().as_slice() else { return Ok(()) };
-        let servers =
-            membership.nodes().filter_map(|(id, node)| shown(node, voters.contains(id), client_port));
-        let lines: String = servers.map(|server| format!("{server}\n")).collect();
+        let servers: Vec<Server> =
+            membership.nodes().filter_map(|(id, node)| shown(node, voters.contains(id))).collect();
         let seen = |state: &State| (state.serving(), state.configuration());
         let (serving, current) = self.core.replica.peek::<R, _>(seen).await;
-        let is_shown = current.as_ref().is_some_and(|current| same_lines(&current.lines(), &lines));
-        if !serving || lines.is_empty() || is_shown {
+        let is_shown =
+            current.as_ref().is_some_and(|current| same_lines(&current.lines(), &file::lines(&servers)));
+        if !serving || servers.is_empty() || is_shown {
             return Ok(());
         }
-        self.configure(current.map_or(Zxid(0), |current| current.version()), lines).await
+        self.configure(current.map_or(Zxid(0), |current| current.version()), &servers).await
     }
 
-    async fn configure(&self, expect: Zxid, servers: String) -> Result<(), AdminError> {
+    async fn configure(&self, expect: Zxid, servers: &[Server]) -> Result<(), AdminError> {
+        let servers: Vec<Server> =
+            servers.iter().map(|server| published(server, &self.core.options)).collect();
+        let servers = file::lines(&servers);
         match self.core.commit(Command::Configure { expect, servers }).await? {
             Ok(_) => Ok(()),
             Err(code) => Err(precondition(format!("the configuration was refused with {code}"))),

@@ -50,7 +50,7 @@ impl Barriers {
 pub(super) struct OpenBarriers {
     next_id: u64,
     by_id: BTreeMap<u64, Vec<Request>>,
-    /// A leader of 0.4.0 or earlier would close the link after a request with a vote.
+    /// Whether the leader has announced that it takes votes. It does not on the link to itself.
     pub(super) leader_takes_votes: bool,
 }
 

@@ -64,6 +64,11 @@ pub enum NotServing {
     )]
     Fenced,
     #[error(
+        "this volume has the data of another ensemble than the operator expects, so it serves no clients. If a restore or \
+         a recovery runs, wait for it. Otherwise, give this member its own volume: see the conditions of the ZkEnsemble"
+    )]
+    Foreign,
+    #[error(
         "the data is being handed back to ZooKeeper: when `zke hand-back` reports success, start ZooKeeper. \
          zkd serves again only after ZooKeeper has run"
     )]
@@ -84,6 +89,11 @@ pub enum NotServing {
     Swapping,
     #[error("this disk is blank and waits to be added to an ensemble")]
     Blank,
+    #[error(
+        "the PVC of this member has changed, so its volume may be an older copy. It votes only after it has caught up, or \
+         while all voters answer: start all members. If one cannot return, create a ZkRecovery (see docs/tasks/recover.md)"
+    )]
+    RestoredCopy,
     #[error("the ensemble is starting or being restored, and does not accept any clients yet")]
     NotYet,
     #[error("this member has not caught up, and no leader has answered yet")]
@@ -105,6 +115,22 @@ pub enum NotServing {
     Stopping,
 }
 
+/// The operator's knowledge about the data that may be served.
+#[derive(Default)]
+struct Fence {
+    former: Vec<EnsembleId>,
+    expected: Option<EnsembleId>,
+}
+
+impl Fence {
+    fn refusal(&self, own: EnsembleId) -> Option<NotServing> {
+        if self.former.contains(&own) {
+            return Some(NotServing::Fenced);
+        }
+        self.expected.is_some_and(|expected| expected != own).then_some(NotServing::Foreign)
+    }
+}
+
 /// The state that decides whether this member may serve clients.
 pub(crate) struct ServingState<R: AsyncRuntime> {
     core: Arc<Core<R>>,
@@ -117,8 +143,7 @@ pub(crate) struct ServingState<R: AsyncRuntime> {
     /// See [`crate::MemberHandle::refused`].
     refused: Latest<bool>,
     divergence: Divergence,
-    /// The ensembles whose data must not be served.
-    fenced: Mutex<Vec<EnsembleId>>,
+    fence: Mutex<Fence>,
     /// Whether this member could serve clients at the last check.
     serving: Latest<Serving>,
     /// 1 plus the number of snapshots that were installed when this member last reached a read barrier. 0 before the
@@ -146,7 +171,7 @@ impl<R: AsyncRuntime> ServingState<R> {
             renewed: Notify::new(),
             refused: Latest::default(),
             divergence: Divergence::default(),
-            fenced: Mutex::default(),
+            fence: Mutex::default(),
             serving: Latest::new(Serving::No(NotServing::NoLeader)),
             caught_up: AtomicU64::new(0),
             has_joined: AtomicBool::new(false),
@@ -177,8 +202,8 @@ impl<R: AsyncRuntime> ServingState<R> {
         if self.core.member.is_isolated() {
             return Some(NotServing::HistoryConflict);
         }
-        if identity.ensemble.is_some_and(|own| self.fenced.lock().contains(&own)) {
-            return Some(NotServing::Fenced);
+        if let Some(refusal) = identity.ensemble.and_then(|own| self.fence.lock().refusal(own)) {
+            return Some(refusal);
         }
         if self.core.member.is_handing_back() {
             let is_done = self.swap.as_deref().is_some_and(Swap::has_handed_back);
@@ -198,6 +223,9 @@ impl<R: AsyncRuntime> ServingState<R> {
             self.history.end_dispute();
         } else if self.history.is_disputed() && !self.core.is_its_own_quorum() {
             return Some(NotServing::HistoryDisputed);
+        }
+        if self.history.claim.may_be_copy() && !self.has_quorum() && !self.core.is_its_own_quorum() {
+            return Some(NotServing::RestoredCopy);
         }
         if !self.core.replica.summary().serving {
             return Some(NotServing::NotYet);
@@ -282,8 +310,8 @@ impl<R: AsyncRuntime> ServingState<R> {
     }
 
     /// See [`crate::MemberHandle::fence`].
-    pub(crate) fn fence(&self, ensembles: Vec<EnsembleId>) {
-        *self.fenced.lock() = ensembles;
+    pub(crate) fn fence(&self, former: Vec<EnsembleId>, expected: Option<EnsembleId>) {
+        *self.fence.lock() = Fence { former, expected };
         self.review();
     }
 

@@ -76,8 +76,7 @@ pub(crate) fn reason(answers: &[Result<Answer, String>]) -> Option<String> {
             member.disk.name
         )),
         Some(member) => Some(format!(
-            "the ensemble of {} has not added this server yet. That can take a minute. A leader of version 0.4.0 never \
-             does: in that case, delete its pod, so that it is updated",
+            "the ensemble of {} has not added this server yet. That can take a minute",
             member.disk.name
         )),
         None => None,

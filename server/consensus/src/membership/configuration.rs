@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use zke_tree::State;
-use zke_wire::{Address, Listen, Role, Server, ServerId};
+use zke_wire::{Address, Role, Server, ServerId};
 
 use crate::core::Core;
-use crate::options::Configured;
+use crate::options::{Configured, Options};
 use crate::types::PeerNode;
 
 /// The time between two checks for the first configuration of a new ensemble.
@@ -79,14 +79,35 @@ pub(crate) async fn compare_with_file<R: AsyncRuntime>(core: &Core<R>) {
     }
 }
 
-/// Returns the configuration line for a pod. Like ZooKeeper's ids, its number starts at 1. Clients use the same address
-/// as other members.
-pub(crate) fn shown(node: &PeerNode, votes: bool, client_port: u16) -> Option<Server> {
+/// Returns the configuration line for a pod of the operator. Like ZooKeeper's ids, its number starts at 1.
+pub(crate) fn shown(node: &PeerNode, votes: bool) -> Option<Server> {
     let ordinal: u64 = node.name.rsplit_once('-')?.1.parse().ok()?;
     let peer = Address::parse(&node.address)?;
     let role = if votes { Role::Participant } else { Role::Observer };
-    let clients = Some(Listen { host: None, port: client_port });
-    Some(Server { id: ServerId(ordinal + 1), election_port: peer.port, peer, role, clients })
+    Some(Server {
+        id: ServerId(ordinal + 1),
+        election_port: other_port(peer.port),
+        peer,
+        role,
+        clients: None,
+    })
+}
+
+/// Returns a line as clients may read it. Curator reads all lines with ZooKeeper's parser, which refuses two equal ports.
+/// It then replaces its connection string with their client addresses. No address of a pod suits every client: some use
+/// TLS, and some are outside the cluster.
+pub(crate) fn published(server: &Server, options: &Options) -> Server {
+    let mut server = server.without_zones();
+    if server.election_port == server.peer.port {
+        server.election_port = other_port(server.peer.port);
+    }
+    server.clients.take_if(|_| options.is_in_chart);
+    server
+}
+
+/// Returns an election port for a line, such as 3888 for 2888. zkd does not listen on it.
+fn other_port(peer_port: u16) -> u16 {
+    peer_port.checked_add(1_000).unwrap_or_else(|| peer_port - 1)
 }
 
 /// Compares lines regardless of their order, because members are sorted by id and servers by number.
@@ -119,13 +140,26 @@ mod tests {
     }
 
     #[test]
-    fn the_server_line_of_a_pod_has_its_dns_name_and_the_client_port() {
+    fn the_server_line_of_a_pod_has_two_ports_and_no_client_address() {
         let node =
             PeerNode { name: "prod-2".into(), address: "prod-2.prod-peers.ns.svc.cluster.local:2888".into() };
         assert_eq!(
-            shown(&node, true, 2181).expect("a pod of a StatefulSet").to_string(),
-            "server.3=prod-2.prod-peers.ns.svc.cluster.local:2888:2888:participant;0.0.0.0:2181"
+            shown(&node, true).expect("a pod of a StatefulSet").to_string(),
+            "server.3=prod-2.prod-peers.ns.svc.cluster.local:2888:3888:participant"
         );
-        assert_eq!(shown(&PeerNode { name: "server".into(), ..node }, true, 2181), None);
+        assert_eq!(shown(&PeerNode { name: "server".into(), ..node }, true), None);
+    }
+
+    #[test]
+    fn only_a_line_outside_the_chart_keeps_its_client_address() {
+        for (line, is_in_chart, expected) in [
+            ("server.1=a:2888:3888;2181", false, "server.1=a:2888:3888:participant;0.0.0.0:2181"),
+            ("server.1=a:2888:3888;2181", true, "server.1=a:2888:3888:participant"),
+            ("server.1=a:2888:2888:observer", false, "server.1=a:2888:3888:observer"),
+            ("server.1=a:65535:65535", false, "server.1=a:65535:65534:participant"),
+        ] {
+            let options = Options { is_in_chart, ..Options::default() };
+            assert_eq!(published(&Server::parse_line(line).expect(line), &options).to_string(), expected);
+        }
     }
 }

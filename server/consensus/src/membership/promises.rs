@@ -3,7 +3,7 @@
 //! [`crate::membership::founding`] decides what is promised. A promise is durable before it is sent to another server.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use openraft::AsyncRuntime;
@@ -33,6 +33,8 @@ pub(crate) struct Promises {
     /// What the servers have announced with their questions. It is not stored.
     pub(crate) chart_lists: Mutex<Lists>,
     pub(crate) swap: Option<Arc<Swap>>,
+    /// The first ensemble whose member has opened a stream to this process.
+    pub(crate) caller: OnceLock<EnsembleId>,
 }
 
 impl Promises {
@@ -60,7 +62,7 @@ impl Promises {
         let disk = disk.clone();
         let save = move |record: &Record| file::PROMISES.save(&disk, &record.encode());
         let record = Durable::new(record, worker.clone(), save);
-        Ok(Promises { swap, chart_lists: Mutex::default(), record, worker })
+        Ok(Promises { swap, chart_lists: Mutex::default(), caller: OnceLock::new(), record, worker })
     }
 
     pub(crate) fn record(&self) -> Record {

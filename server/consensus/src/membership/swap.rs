@@ -9,6 +9,7 @@
 //! - Until then, a missing fence is put back, after any newer write of ZooKeeper is recorded: see `watch`.
 
 mod notes;
+pub(crate) mod resume;
 pub(crate) mod standing;
 pub mod verdict;
 pub(crate) mod watch;
@@ -22,11 +23,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use zke_net::causes::chain;
-use zke_storage::{Disk, Identity, SnapshotStore, StorageError};
-use zke_tree::{EPOCH_MARGIN, State};
+use zke_storage::{Disk, Identity, StorageError};
+use zke_tree::State;
 use zke_wire::Zxid;
 
-use self::notes::{load, save};
+use self::notes::save;
+use self::resume::Resumed;
 use self::standing::{Condition, Doubt, Examined, OldPosition, Phase, Standing};
 use self::watch::{LastWrite, Watch};
 use crate::admin_error::AdminError;
@@ -113,17 +115,6 @@ impl From<SwapError> for AdminError {
     }
 }
 
-/// The product that has the newest data, according to the record on one volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DataOwner {
-    /// zkd has replaced ZooKeeper, or has never met it.
-    Zkd,
-    /// A swap has found files of ZooKeeper, and no ensemble of zkd has them yet.
-    Swapping,
-    /// A hand-back has begun, or ZooKeeper has run again.
-    ZooKeeper,
-}
-
 type Persist = Box<dyn Fn(&Standing) -> Result<(), StorageError> + Send + Sync>;
 
 /// The part of one server in a swap.
@@ -145,14 +136,13 @@ pub struct Swap {
 
 impl Swap {
     /// Finishes the step that an earlier process has begun. Call this before the member starts.
-    pub fn open(disk: &impl Disk, files: Arc<dyn OldFiles>) -> Result<Swap, SwapError> {
-        let stored = load(disk)?;
-        let standing = resume(disk, &*files, stored.unwrap_or_default())?;
-        if stored != Some(standing) {
-            save(disk, &standing)?;
+    pub fn open(disk: &impl Disk, files: Arc<dyn OldFiles>, resumed: Resumed) -> Result<Swap, SwapError> {
+        if resumed.has_handed_back() {
+            files.remove_fence()?;
         }
+        resumed.save(disk)?;
+        let standing = resumed.into_standing()?;
         match standing.phase {
-            _ if standing.watch.is_overtaken => return Err(SwapError::Overtaken),
             Phase::Unfenced if standing.has_returned() && has_ensemble(disk)? => {
                 Identity::begin_renewal(disk)?
             }
@@ -169,35 +159,6 @@ impl Swap {
             tree: Mutex::default(),
             problem: Mutex::default(),
             woken: Notify::new(),
-        })
-    }
-
-    /// Checks the disk of a server without the setting, and changes nothing.
-    pub fn expect_none(disk: &impl Disk, files: &dyn OldFiles) -> Result<(), SwapError> {
-        let is_overtaken = match load(disk)? {
-            Some(stored) if stored.phase.is_handing_back() || stored.has_returned() => {
-                return Err(SwapError::NeedsSetting);
-            }
-            Some(stored) if stored.phase == Phase::Joined => {
-                watch::next(files, &stored).unwrap_or(stored.watch).is_overtaken
-            }
-            Some(_) if !has_ensemble(disk)? && !matches!(files.position(), Ok(None)) => {
-                return Err(SwapError::NeedsSetting);
-            }
-            _ => files.changed_since_last_start(),
-        };
-        if is_overtaken { Err(SwapError::Overtaken) } else { Ok(()) }
-    }
-
-    /// Reads the record of a server that may run, and changes nothing. `has_ensemble` is taken from its identity.
-    pub fn owner(disk: &impl Disk, has_ensemble: bool) -> Result<DataOwner, SwapError> {
-        let stored = load(disk)?.unwrap_or_default();
-        Ok(if stored.phase.is_handing_back() || stored.has_returned() || stored.watch.is_overtaken {
-            DataOwner::ZooKeeper
-        } else if stored.phase == Phase::Joined || has_ensemble || stored.is_untouched() {
-            DataOwner::Zkd
-        } else {
-            DataOwner::Swapping
         })
     }
 
@@ -364,52 +325,6 @@ impl Swap {
     }
 }
 
-/// Returns the standing with which a process begins.
-fn resume(disk: &impl Disk, files: &dyn OldFiles, stored: Standing) -> Result<Standing, SwapError> {
-    let is_fenced = files.is_fenced()?;
-    let has_data = has_ensemble(disk)?;
-    let next = match stored.phase {
-        Phase::HandedBack => {
-            files.remove_fence()?;
-            return Ok(if files.has_run_on(stored.export) {
-                Standing::returned(stored.export)
-            } else {
-                stored
-            });
-        }
-        // The files of zkd were deleted, or replaced by others.
-        Phase::Unfenced if is_fenced => {
-            let condition =
-                if matches!(files.position(), Ok(None)) { Condition::Missing } else { Condition::Damaged };
-            let files = Examined { condition, ..Examined::default() };
-            Standing { phase: Phase::Joined, files, ..Standing::default() }
-        }
-        Phase::Unfenced if has_data && !stored.has_returned() => unrecorded(disk, files)?,
-        Phase::Fenced if has_data => {
-            Standing { watch: stored.watch, ..Standing::joined(stored.files.position) }
-        }
-        Phase::Unfenced | Phase::Fenced if !is_fenced => return Ok(Standing::returned(stored.export)),
-        _ => stored,
-    };
-    // Unreadable files do not keep a member from its own data. Its first check reports them.
-    match watch::next(files, &next).unwrap_or(next.watch) {
-        // Without a mark, the record does not say more than the files.
-        Watch { mark: None, is_overtaken: true } => Err(SwapError::Overtaken),
-        watch => Ok(Standing { watch, ..next }),
-    }
-}
-
-/// Returns the standing of a member whose origin has no record, such as an import by version 0.4.0.
-fn unrecorded(disk: &impl Disk, files: &dyn OldFiles) -> Result<Standing, SwapError> {
-    let Some(position) = files.position()? else { return Ok(Standing::joined(OldPosition::default())) };
-    let snapshots = SnapshotStore::open_read_only(disk.clone()).list()?;
-    let began_empty = snapshots.first().is_none_or(|last| last.term < EPOCH_MARGIN.into());
-    if began_empty || files.changed_since_last_start() {
-        return Err(SwapError::Overtaken);
-    }
-    Ok(Standing::joined(position))
-}
-
 fn fence(files: &dyn OldFiles) -> io::Result<()> {
     #[cfg(feature = "fault")]
     if zke_tree::fault::is_on("no-fence") {
@@ -420,31 +335,4 @@ fn fence(files: &dyn OldFiles) -> io::Result<()> {
 
 fn has_ensemble(disk: &impl Disk) -> Result<bool, StorageError> {
     Ok(Identity::load(disk)?.is_some_and(|identity| identity.ensemble.is_some()))
-}
-
-#[cfg(test)]
-mod tests {
-    use zke_storage::SimDisk;
-
-    use super::*;
-
-    #[test]
-    fn the_record_shows_which_product_has_the_newest_data() {
-        let files = Examined { condition: Condition::Intact, ..Examined::default() };
-        let at = |phase| Standing { phase, files, ..Standing::default() };
-        let watch = Watch { is_overtaken: true, ..Watch::default() };
-        for (standing, has_ensemble, expected) in [
-            (Standing::default(), false, DataOwner::Zkd),
-            (at(Phase::Fenced), false, DataOwner::Swapping),
-            (at(Phase::Fenced), true, DataOwner::Zkd),
-            (at(Phase::Joined), false, DataOwner::Zkd),
-            (Standing { watch, ..at(Phase::Joined) }, true, DataOwner::ZooKeeper),
-            (at(Phase::Stopped), true, DataOwner::ZooKeeper),
-            (Standing::returned(Zxid(9)), true, DataOwner::ZooKeeper),
-        ] {
-            let disk = SimDisk::new(1);
-            save(&disk, &standing).unwrap();
-            assert_eq!(Swap::owner(&disk, has_ensemble).unwrap(), expected, "{standing:?}");
-        }
-    }
 }

@@ -31,16 +31,14 @@ pub(crate) struct Followers<I> {
 }
 
 struct Follower<I> {
-    /// The term in which this leader last contained the history of the member, and the process that showed it. A member
-    /// of an earlier release names no process.
-    admitted: Option<(u64, Option<u64>)>,
+    /// The term in which this leader last contained the history of the member, and the process that showed it.
+    admitted: Option<(u64, u64)>,
     acknowledged: Option<u64>,
     /// When the newest request was sent that the member has answered without naming a later leader.
     confirmed: Option<I>,
     /// When the member last answered within `near_round_trip`.
     near: Option<I>,
     round_trip: RoundTrip,
-    reports_disk: bool,
     /// The last report about the disk.
     disk: DiskHealth,
     /// When the member last reported a flush that is worth waiting for.
@@ -65,7 +63,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
         self.get(member).acknowledged = None;
     }
 
-    pub(crate) fn admit(&mut self, member: MemberId, term: u64, incarnation: Option<u64>) {
+    pub(crate) fn admit(&mut self, member: MemberId, term: u64, incarnation: u64) {
         let admitted = &mut self.get(member).admitted;
         // A comparison can outlast its term.
         if admitted.is_none_or(|(before, _)| before <= term) {
@@ -76,7 +74,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
     /// Whether the leader of `term` contains the history of this process.
     pub(crate) fn has_admitted(&self, origin: Origin, term: u64) -> bool {
         let admitted = self.members.get(&origin.member).and_then(|follower| follower.admitted);
-        admitted == Some((term, Some(origin.incarnation))) || admitted == Some((term, None))
+        admitted == Some((term, origin.incarnation))
     }
 
     /// Records that a member still accepted this leader after `sent`.
@@ -90,18 +88,6 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
         }
     }
 
-    pub(crate) fn set_reports_disk(&mut self, member: MemberId, reports_disk: bool) {
-        let follower = self.get(member);
-        follower.reports_disk = reports_disk;
-        if !reports_disk {
-            follower.disk = DiskHealth::default();
-        }
-    }
-
-    pub(crate) fn reports_disk(&self, member: MemberId) -> bool {
-        self.members.get(&member).is_some_and(|follower| follower.reports_disk)
-    }
-
     /// Records the report of a member. A flush of more than `hang_ms` is not expected to end.
     pub(crate) fn on_disk(&mut self, member: MemberId, disk: DiskHealth, hang_ms: u64, now: I) {
         let follower = self.get(member);
@@ -111,7 +97,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
         }
     }
 
-    /// Returns the state of a member's disk. A member that sends no reports is silent while its disk hangs.
+    /// Returns the state of a member's disk.
     pub(crate) fn disk(&self, member: MemberId) -> DiskHealth {
         self.members.get(&member).map(|follower| follower.disk).unwrap_or_default()
     }
@@ -194,7 +180,6 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
             confirmed: None,
             near: None,
             round_trip: RoundTrip::default(),
-            reports_disk: false,
             disk: DiskHealth::default(),
             flushing: None,
             client_waits_until: None,

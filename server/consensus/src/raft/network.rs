@@ -7,7 +7,7 @@ mod reported_votes;
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 use std::{io, iter};
 
@@ -37,6 +37,7 @@ use crate::snapshots::{SnapshotHandle, transfer};
 use crate::space::log_room::LogRoom;
 use crate::transport::addresses::Addresses;
 use crate::transport::peer::{self, FrameStream, Hello, Refusal, StreamKind, Transport as _};
+use crate::types::stored::from_raft;
 use crate::types::{CommittedLeaderId, PeerNode, RaftMembership, RaftVote, TypeConfig, codec};
 
 type Rpc<R, T> = Result<T, RPCError<TypeConfig<R>>>;
@@ -86,6 +87,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             node: node.clone(),
             purpose: Purpose::Other,
             leader_vote: OnceLock::new(),
+            logged_too_old: Once::new(),
             appends: Arc::default(),
             heartbeats: None,
         }
@@ -123,6 +125,7 @@ pub struct PeerClient<R: AsyncRuntime> {
     purpose: Purpose,
     /// The vote of this member, if it uses this client as a leader.
     leader_vote: OnceLock<RaftVote>,
+    logged_too_old: Once,
     /// The append stream, which stays open between requests. openraft uses it for one operation at a time, so the
     /// lock is always free.
     appends: Arc<tokio::sync::Mutex<Option<Idle>>>,
@@ -173,9 +176,17 @@ impl<R: AsyncRuntime> PeerClient<R> {
         opened
     }
 
-    /// Sends one request and returns its answer.
-    async fn call(&self, kind: StreamKind, request: Bytes) -> Rpc<R, Bytes> {
-        self.in_time(async { self.open(kind).await?.call(request).await }).await
+    /// Asks for a vote or a pre-vote. A candidate counts its own vote, so it must be allowed to give that.
+    async fn ask_for_vote(
+        &self,
+        kind: StreamKind,
+        request: &VoteRequest<TypeConfig<R>>,
+    ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
+        if !self.history.claim.may_elect(request.last_log_id.map(from_raft)) {
+            return Err(unreachable::<R>(io::Error::other("this disk is a restored copy that may not lead")));
+        }
+        let request = codec::encode_vote_request(request);
+        self.decode_vote_response(self.in_time(async { self.open(kind).await?.call(request).await }).await?)
     }
 
     async fn in_time(&self, call: impl Future<Output = io::Result<Bytes>> + Send) -> Rpc<R, Bytes> {
@@ -208,8 +219,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
-        let answer = self.call(StreamKind::Vote, codec::encode_vote_request(&rpc)).await?;
-        self.decode_vote_response(answer)
+        self.ask_for_vote(StreamKind::Vote, &rpc).await
     }
 
     async fn pre_vote(
@@ -217,8 +227,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for PeerClient<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         _option: RPCOption,
     ) -> Rpc<R, VoteResponse<TypeConfig<R>>> {
-        let answer = self.call(StreamKind::PreVote, codec::encode_vote_request(&rpc)).await?;
-        self.decode_vote_response(answer)
+        self.ask_for_vote(StreamKind::PreVote, &rpc).await
     }
 }
 

@@ -99,7 +99,7 @@ impl<R> Addresses<R> {
     pub fn new(transport: Arc<dyn Transport>, configured: &Configured) -> Addresses<R> {
         let book = match configured {
             Configured::ByClients { first } => AddressBook::new(first),
-            Configured::Nowhere | Configured::ByOperator { .. } => AddressBook::default(),
+            Configured::Nowhere | Configured::ByOperator => AddressBook::default(),
         };
         Addresses { transport, book: Arc::new(book), runtime: PhantomData }
     }

@@ -1,7 +1,6 @@
 //! The reports about disks, which precede a heartbeat and its answer in their frames.
 //!
-//! A member answers a heartbeat with such a report without waiting for its disk. Members of 0.4.0 or earlier neither send
-//! nor receive reports: see [`crate::history::frames`].
+//! A member answers a heartbeat with such a report without waiting for its disk.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

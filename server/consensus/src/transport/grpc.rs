@@ -1,5 +1,5 @@
 //! The transport between members: gRPC streams over mutual TLS, or in plain text. Streams that stay open do not use
-//! HTTP/2 ([`crate::transport::direct`]), unless the other member has an earlier release.
+//! HTTP/2 ([`crate::transport::direct`]).
 
 mod credentials;
 pub(crate) mod location;

@@ -50,7 +50,7 @@ pub enum FromLeader {
         id: u64,
         index: u64,
     },
-    /// The leader can decode a request for a barrier that names a vote.
+    /// The leader can decode a request for a barrier that names a vote. A member refuses a leader that does not send it.
     TakesVotes,
     /// The index that the leader has applied. It is part of all later grants on this link.
     Applied {

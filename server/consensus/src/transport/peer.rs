@@ -13,7 +13,7 @@ use openraft::AsyncRuntime;
 use tokio::sync::mpsc;
 pub use zke_admin::roles::StreamKind;
 use zke_storage::StorageError;
-use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, OLDEST_APPLY_LEVEL, Origin};
+use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, Origin};
 
 use crate::transport::grpc::Location;
 use crate::types::PeerNode;
@@ -28,6 +28,11 @@ const FRAMES_QUEUED_MAX: usize = 64;
 const PIECES_QUEUED_MAX: usize = 4;
 /// Time limit for the other end to end its side of a stream after the last frame.
 pub(crate) const END_DEADLINE: Duration = Duration::from_secs(1);
+
+/// The cause and the remedy if another member lacks a frame that every supported release sends.
+// For 0.6.0: it is the oldest supported release.
+pub(crate) const TOO_OLD: &str = "it runs a version of zkd before 0.6.0. Update all servers to 0.6.0 first, or stop all \
+    of them and start them with this version. See docs/tasks/upgrade.md#from-an-older-release";
 
 /// The version of the frames after a hello of this kind. A member refuses only streams with an unknown version. Members
 /// of two releases can therefore vote and replicate even if another kind of stream has changed. Only that kind is
@@ -72,10 +77,7 @@ impl Hello {
         put_blob(&mut out, self.from_name.as_bytes());
         out.put_u64(self.from_incarnation);
         out.put_u64(self.to.map_or(0, |id| id.0));
-        // Versions that support only the oldest level do not have this field.
-        if self.newest_apply_level > OLDEST_APPLY_LEVEL {
-            out.put_u32(self.newest_apply_level);
-        }
+        out.put_u32(self.newest_apply_level);
         out.freeze()
     }
 
@@ -95,7 +97,7 @@ impl Hello {
             from_name: decoder.string()?,
             from_incarnation: decoder.u64()?,
             to: Some(MemberId(decoder.u64()?)).filter(|id| id.0 != 0),
-            newest_apply_level: if decoder.is_at_end() { OLDEST_APPLY_LEVEL } else { decoder.u32()? },
+            newest_apply_level: decoder.u32()?,
         };
         decoder.end()?;
         let complete = hello.from.0 != 0

@@ -17,12 +17,14 @@ use std::iter::{Peekable, once};
 use std::path::PathBuf;
 use std::str::Chars;
 
+use zke_config::java_options::has_placeholder;
 use zke_front::auth::config::Users;
 use zke_front::auth::secret::Secret;
 
 use crate::files::text_file::{BYTE_ORDER_MARK, is_space};
 
-const DIGEST: &str = "DigestLoginModule";
+/// The modules whose options `user_NAME` are read. ZooKeeper only takes the options, so Kafka's modules work there too.
+const WITH_USERS: [&str; 3] = ["DigestLoginModule", "PlainLoginModule", "ScramLoginModule"];
 const KERBEROS: &str = "Krb5LoginModule";
 
 /// Why the file cannot be used; lines count from 1.
@@ -89,9 +91,16 @@ struct Module {
 fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
     let line = module.line;
     match module.class.rsplit('.').next() {
-        Some(DIGEST) => {}
+        Some(class) if WITH_USERS.contains(&class) => {}
         Some(KERBEROS) => return Ok(users),
         _ => return Err(JaasError::UnknownModule { line }),
+    }
+    let has = |prefix| module.options.iter().any(|(_, name, _)| name.starts_with(prefix));
+    if has("username") && !has("user_") {
+        tracing::warn!(
+            line,
+            "username and password in the JAAS file define no user: write user_NAME=\"PASSWORD\""
+        );
     }
     for line in module.single_quoted {
         tracing::warn!(line, "the single quotes in the JAAS file are part of the password: write \" instead");
@@ -99,7 +108,7 @@ fn add_users(mut users: Users, module: Module) -> Result<Users, JaasError> {
     for (line, name, value) in module.options {
         let Some(user) = name.strip_prefix("user_") else { continue };
         // Java replaces `${name}` with a system property. The placeholder is not secret, so it must not be the password.
-        if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
+        if has_placeholder(&value) {
             return Err(JaasError::Placeholder { line });
         }
         if [user, &value].iter().any(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
@@ -304,6 +313,16 @@ mod tests {
     }
 
     #[test]
+    fn kafkas_modules_give_their_users_but_not_their_own_login() {
+        for module in ["plain.PlainLoginModule", "scram.ScramLoginModule"] {
+            let text = format!(
+                "Server {{ org.apache.kafka.common.security.{module} required username=a password=b user_c=d; }};"
+            );
+            assert_eq!(names(&text), Some(vec!["c:d".to_owned()]));
+        }
+    }
+
+    #[test]
     fn line_ends_and_byte_order_marks_change_neither_users_nor_line_numbers() {
         let text = "Client { A required; };\n\u{feff}// users\nServer { DigestLoginModule required // first\n\
                     user_a=\" \u{feff}e\u{301}\\r\"\nuser_b=word\n; };\n\u{1a}";
@@ -319,10 +338,12 @@ mod tests {
     fn a_placeholder_is_never_a_password() {
         let file =
             |password: &str| ["Server { DigestLoginModule required\nuser_a=\"", password, "\"; };"].concat();
-        for password in ["${admin.password}", "a${b.c}d"] {
+        for password in ["${admin.password}", "a${b.c}d", "${{a}}${b}"] {
             assert_eq!(users(&file(password), "Server").err(), Some(JaasError::Placeholder { line: 2 }));
         }
-        assert_eq!(names(&file("}$a${")), Some(vec!["a:}$a${".to_owned()]));
+        for password in ["}$a${", "${{a}}", "${{a}"] {
+            assert_eq!(names(&file(password)), Some(vec![format!("a:{password}")]));
+        }
         assert_eq!(names(&file("${b.c}").replace("Server", "Other")), None);
     }
 

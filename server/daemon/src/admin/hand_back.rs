@@ -8,13 +8,13 @@ use zke_consensus::HandBack;
 
 use super::Front;
 use crate::daemon::Daemon;
-use crate::existing_data::export::{Losses, ended_sessions};
-use crate::existing_data::neighbours::Neighbours;
-use crate::existing_data::swap::directories_for_zookeeper;
 use crate::membership::Membership;
+use crate::zookeeper::export::{Losses, ended_sessions};
+use crate::zookeeper::neighbours::Neighbours;
+use crate::zookeeper::swap::directories_for_zookeeper;
 
 /// The versions with which `cargo xtask migration --from VERSION` has passed.
-const TESTED: &str = "3.4.14, 3.5.10, 3.6.4, 3.7.2, 3.8.4 and 3.9.5";
+const TESTED: &str = "3.4.14, 3.5.10, 3.6.4, 3.7.2, 3.8.4, 3.9.5 and 3.9.6";
 
 pub(super) async fn answer(front: &Front, begins: bool) -> Result<HandBackResponse, Status> {
     // A connection to a member stays on the runtime that has opened it.

@@ -19,7 +19,7 @@ use zke_consensus::{MemberHandle, MemberStatus, NotServing, PeerNode, Serving};
 
 use super::swap;
 use crate::config::{Config, Ensemble, Role, Server};
-use crate::existing_data::neighbours::is_down;
+use crate::zookeeper::neighbours::is_down;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a finding must last. Pods that start together differ by a few seconds.

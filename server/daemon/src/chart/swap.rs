@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use zke_consensus::{MemberHandle, PeerNode};
 
 use crate::config::Server;
-use crate::existing_data::neighbours::{elects, is_down};
+use crate::zookeeper::neighbours::{elects, is_down};
 
 /// Clients may be waiting.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -13,7 +13,7 @@ use super::secrecy::KeyFilter;
 use super::server_lists::{self, List};
 use super::settings::{Origin, Setting, Settings};
 use super::zoo_cfg::{self, Trusted};
-use super::{Config, ConfigError, read_dynamic_file, read_myid_or, read_text, start_scripts};
+use super::{Config, ConfigError, old_files, read_dynamic_file, read_myid_or, read_text, start_scripts};
 
 /// Each variable with its key, and with the image's default if it differs from that of zkd.
 const KEYS: [(&str, &str, Option<&str>); 11] = [
@@ -47,6 +47,7 @@ impl Variables {
     }
 
     pub fn config(&self, settings: &mut Settings) -> Result<Config, ConfigError> {
+        old_files::refuse_values_in_files(&self.0)?;
         let (mut others, before) = (OtherImages::of(&self.0, is_known), settings.clone());
         // An invalid value in a variable of another image does not stop the start. Each round ignores one more of them.
         loop {
@@ -89,6 +90,7 @@ impl Variables {
         }
         others.refuse_lost_security(settings)?;
         let place = "the variable SERVER_JVMFLAGS";
+        old_files::refuse_unread_files(settings, &self.0, &file, place)?;
         start_scripts::refuse_lost_options(settings, &file, place)?;
         let mut unread = self.0.clone();
         for name in JVM_FLAGS {
@@ -298,13 +300,13 @@ mod tests {
             (&["data/zookeeper/data/version-2/log.1"], "/data/zookeeper/data"),
             (&["data/data/version-2/log.1"], "/data/data"),
         ] {
-            let (config, _) = load(&["ZOO_CFG_EXTRA=dataDir=/data"], &[]).unwrap();
+            let (mut config, _) = load(&["ZOO_CFG_EXTRA=dataDir=/data"], &[]).unwrap();
             let root = tempfile::tempdir().unwrap();
-            let moved = |path: &Path| root.path().join(path.strip_prefix("/").unwrap());
-            let others: Vec<_> =
-                config.dirs_of_other_images.iter().map(|(data, log)| (moved(data), moved(log))).collect();
-            let start =
-                || crate::existing_data::old_data::refuse_other_images(&moved(&config.data_dir), &others);
+            let others = config.dirs_of_other_images.iter_mut().flat_map(|(data, log)| [data, log]);
+            for dir in others.chain([&mut config.data_dir, &mut config.log_dir]) {
+                *dir = root.path().join(dir.strip_prefix("/").unwrap());
+            }
+            let start = || crate::volume::prepare::judge_for_any_user(&config);
             let write = |file: &str| {
                 fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
                 fs::write(root.path().join(file), "").unwrap();
@@ -314,8 +316,6 @@ mod tests {
             files.iter().for_each(|file| write(file));
             let refusal = start().unwrap_err().to_string().replace(root.path().to_str().unwrap(), "");
             assert!(refusal.contains(&format!("zkd import --from {source} ")), "{refusal}");
-            write("data/identity");
-            start().unwrap();
         }
     }
 
@@ -509,6 +509,49 @@ mod tests {
             let (config, _) = load(&[variable, &format!("ZOO_CFG_EXTRA={equivalent}")], &[]).unwrap();
             assert_eq!(config.clients.is_none(), name == "ZOOKEEPER_SECURE_CLIENT_PORT", "{variable}");
         }
+    }
+
+    #[test]
+    fn a_file_that_the_old_image_would_read_is_refused_until_it_is_used() {
+        const TEXT: &str = "dataDir=/d\nclientPort=7";
+        let old = tempfile::tempdir().unwrap();
+        let dir = old.path().display();
+        ["zoo.cfg", "my.cfg"].iter().for_each(|name| fs::write(old.path().join(name), TEXT).unwrap());
+        for variable in
+            [format!("ZOOCFGDIR={dir}"), format!("ZOO_CONF_FILE={dir}/my.cfg"), "ZOOCFG=my.cfg".into()]
+        {
+            for files in
+                [&[("my.cfg", TEXT)][..], &[("my.cfg", TEXT), ("zoo.cfg", "dataDir=/e\nclientPort=7")]]
+            {
+                let refusal = load(&[&variable], files).unwrap_err();
+                assert!(refusal.contains(".cfg is a configuration that the image"), "{variable}: {refusal}");
+            }
+            let (config, _) = load(&[&variable], &[("my.cfg", TEXT), ("zoo.cfg", TEXT)]).unwrap();
+            assert_eq!(config.clients.unwrap().port, 7);
+        }
+        fs::remove_file(old.path().join("zoo.cfg")).unwrap();
+        fs::write(old.path().join("java.env"), "JVMFLAGS=-Dzookeeper.enforceQuota=true").unwrap();
+        assert!(
+            load(&[&format!("ZOOCFGDIR={dir}")], &[]).unwrap_err().contains("java.env sets enforceQuota")
+        );
+    }
+
+    #[test]
+    fn a_file_with_the_value_of_a_variable_for_servers_or_logins_is_refused() {
+        for name in [
+            "ZOO_SERVERS",
+            "ZOO_SERVER_ID",
+            "ZOO_ENABLE_AUTH",
+            "ZOO_TLS_CLIENT_ENABLE",
+            "ALLOW_ANONYMOUS_LOGIN",
+        ] {
+            let refusal = load(&[&format!("{name}_FILE=/run/secrets/a")], &[]).unwrap_err();
+            assert!(
+                refusal.starts_with(&format!("{name}_FILE")) && refusal.contains(&format!("set {name} to")),
+                "{refusal}"
+            );
+        }
+        load(&["ZOO_HEAP_SIZE_FILE=/a", "ZOO_TLS_CLIENT_KEYSTORE_FILE=/b"], &[]).unwrap();
     }
 
     #[test]

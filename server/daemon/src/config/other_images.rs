@@ -137,6 +137,15 @@ fn demand(name: &str, value: &str) -> Option<Demand> {
     }
 }
 
+/// Whether a variable of Bitnami's image decides about the servers, the directories or the access.
+pub(super) fn is_essential(name: &str) -> bool {
+    let has_demand =
+        || name.strip_prefix("ZOO_").is_some_and(|rest| demand(&keys::bare(rest), "yes").is_some());
+    [ANONYMOUS, "ZOO_SERVERS", "ZOO_SERVER_ID", "ZOO_PEER_TYPE", "ZOO_DATA_LOG_DIR"].contains(&name)
+        || ["ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"].contains(&name)
+        || has_demand()
+}
+
 fn is_off(value: &str) -> bool {
     matches!(value.trim().to_ascii_lowercase().as_str(), "0" | "no" | "false")
 }

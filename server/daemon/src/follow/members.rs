@@ -11,7 +11,7 @@ use zke_front::admission::limits::Limits;
 
 use crate::config::Ensemble;
 use crate::daemon::Daemon;
-use crate::existing_data::old_clients::{OldClients, Room};
+use crate::zookeeper::old_clients::{OldClients, Room};
 
 /// The fields of a member's [`Limits`], and its number of connections.
 type Sizes = (Option<usize>, Option<usize>, Option<usize>, usize);

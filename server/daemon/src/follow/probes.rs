@@ -13,8 +13,8 @@ use zke_admin::insight::InsightQuery;
 use zke_wire::Address;
 
 use crate::config::{Config, HostNames, OldServer, QuorumTls};
-use crate::existing_data::old_clients::OldClients;
 use crate::tls::member;
+use crate::zookeeper::old_clients::OldClients;
 
 /// Time limit for a connection, and for the answer to a four-letter word.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(2);

@@ -229,6 +229,6 @@ mod tests {
         let encrypted: &[u8] = include_bytes!("../../../key-stores/src/testdata/encrypted.pem");
         assert!(message(StoreKind::Pem, encrypted).contains("write ssl.keyStore.password"));
         assert!(message(StoreKind::Jks, encrypted).contains("it is a PEM file"));
-        assert!(message(StoreKind::Pem, protected).contains("it is a binary file"));
+        assert!(message(StoreKind::Pem, protected).contains("it is not PEM"));
     }
 }

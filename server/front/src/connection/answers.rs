@@ -239,26 +239,21 @@ impl Connection {
             ReadOutcome::Part(messages) => self.count_sent(messages),
             ReadOutcome::TooLong | ReadOutcome::Refused(..) | ReadOutcome::Failed(_) => {}
             ReadOutcome::WatchesLost => {
-                return self.close_at(inner, Limit::Watches, CloseReason::Watches, CloseStage::Cut);
+                self.count_sent(1);
+                return self.close_at(inner, Limit::Watches, CloseReason::Watches);
             }
             ReadOutcome::BatchTooLong => {
-                return self.close_at(inner, Limit::BatchReply, CloseReason::LongReply, CloseStage::Flushing);
+                return self.close_at(inner, Limit::BatchReply, CloseReason::LongReply);
             }
         }
         answered
     }
 
-    /// Ends the connection instead of an answer.
-    fn close_at(
-        &self,
-        inner: &mut Inner,
-        limit: Limit,
-        reason: CloseReason,
-        stage: CloseStage,
-    ) -> ReadOutcome {
+    /// Ends the connection after the answers that are queued.
+    fn close_at(&self, inner: &mut Inner, limit: Limit, reason: CloseReason) -> ReadOutcome {
         self.stats.limits.note(limit, self.peer.ip());
         inner.trace.record_cause(Cause::Member(reason));
-        inner.end(stage, &self.signals, &self.stats);
+        inner.end(CloseStage::Flushing, &self.signals, &self.stats);
         ReadOutcome::Whole(0)
     }
 }

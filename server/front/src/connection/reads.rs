@@ -91,7 +91,8 @@ pub enum ReadOutcome {
     Part(u64),
     /// Nothing was done, since the reply would be longer than allowed.
     TooLong,
-    /// There is no memory for a setWatches. Clients ignore an error reply to it, so the connection must be closed.
+    /// There is no memory for a setWatches, and an error is written as the reply. Clients ignore that error, so the
+    /// connection must be closed. A later reply would replace the zxid that they need for their next attempt.
     WatchesLost,
     /// The reply to a multiRead exceeds its limit, so the connection must be closed. With ZooKeeper, the client closes it
     /// when it sees the length. Pulsar then reads each node alone, but it treats every error code as final.

@@ -8,7 +8,7 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
@@ -201,12 +201,10 @@ impl<'a, R: AsyncRuntime, S: AsyncRead + Unpin + Send> Reader<'a, R, S> {
 /// Waits until the answer to a close is queued. The wait is limited to the session's timeout, because the socket is not
 /// read meanwhile, so a client that has disconnected is not noticed.
 async fn wait_for_close<R: AsyncRuntime>(connection: &Connection) {
-    let (_, session) = connection.activity();
-    let timeout_ms = session.map_or(0, |(_, timeout_ms)| timeout_ms.unsigned_abs());
     tokio::select! {
         biased;
         () = connection.last_answer_queued() => {}
-        () = R::sleep(Duration::from_millis(timeout_ms.into())) => {}
+        () = R::sleep(connection.session_timeout()) => {}
     }
 }
 
@@ -222,6 +220,11 @@ pub(super) struct Input<S> {
 impl<S: AsyncRead + Unpin> Input<S> {
     pub fn new(socket: S, buffer: BytesMut) -> Self {
         Self { socket, buffer, ahead: ReadAhead::default(), read_bytes: READ_MIN_BYTES }
+    }
+
+    /// Frees the bytes that were not handled.
+    pub fn discard(&mut self) {
+        (self.buffer, self.ahead) = (BytesMut::new(), ReadAhead::default());
     }
 
     /// See [`handshake::disconnected`](super::handshake::disconnected).

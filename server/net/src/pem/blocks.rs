@@ -155,7 +155,7 @@ fn decode(body: &str, line: usize) -> Result<Vec<u8>, PemError> {
 }
 
 /// Decodes base64 with any white space, and with or without padding.
-pub fn base64(text: &str) -> Option<Vec<u8>> {
+fn base64(text: &str) -> Option<Vec<u8>> {
     const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
         .with_decode_allow_trailing_bits(true)
         .with_decode_padding_mode(DecodePaddingMode::Indifferent);
@@ -164,6 +164,6 @@ pub fn base64(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Returns the length of the DER sequence at the start, if it is complete.
-pub fn sequence_len(der: &[u8]) -> Option<usize> {
+fn sequence_len(der: &[u8]) -> Option<usize> {
     Sequence::from_der(der).ok().map(|(rest, _)| der.len() - rest.len())
 }

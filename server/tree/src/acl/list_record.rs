@@ -26,17 +26,6 @@ mod who {
     pub const SHARED: u8 = 3;
 }
 
-/// Appends a list in the encoding of version 1.
-pub(crate) fn write_out(out: &mut Vec<u8>, index: u32, list: &AccessList) {
-    out.put_varint(index.into());
-    out.put_varint(list.len() as u64);
-    for (perms, scheme, id) in list.written_out() {
-        out.put_i32(perms);
-        out.put_bytes_with_len(scheme.as_bytes());
-        out.put_bytes_with_len(id.as_bytes());
-    }
-}
-
 /// An upper bound of the size of a list's entries in version 2.
 pub(crate) fn entries_bytes(list: &AccessList) -> u64 {
     let named = |entry: &Entry| match &entry.who {

@@ -27,8 +27,6 @@ pub(crate) struct AclTable {
     lists: Interned<AccessList>,
     groups: Interned<Group>,
     pub capture: Capture<Arc<AccessList>>,
-    /// Total size of all lists after expansion.
-    written_bytes: u64,
     record_bytes: u64,
     /// The memory of all lists and groups.
     content_bytes: u64,
@@ -40,7 +38,6 @@ impl AclTable {
             lists: Interned::new(),
             groups: Interned::new(),
             capture: Capture::new(),
-            written_bytes: 0,
             record_bytes: 0,
             content_bytes: 0,
         }
@@ -51,12 +48,7 @@ impl AclTable {
         self.lists.end()
     }
 
-    /// Total size of all lists after their entries are expanded.
-    pub fn written_bytes(&self) -> u64 {
-        self.written_bytes
-    }
-
-    /// An upper bound of the size of all entries and groups in a snapshot that does not expand them.
+    /// An upper bound of the size of all entries and groups in a snapshot.
     pub fn record_bytes(&self) -> u64 {
         self.record_bytes
     }
@@ -81,7 +73,6 @@ impl AclTable {
             return AclRef(slot);
         }
         let acl = self.with_shared_group(acl);
-        self.written_bytes += acl.written_bytes() as u64;
         self.record_bytes += entries_bytes(&acl);
         self.content_bytes += list_memory_bytes(&acl);
         let slot = self.lists.insert(acl);
@@ -97,7 +88,6 @@ impl AclTable {
     /// Unregisters one node, and removes the list if no node uses it any more.
     pub fn release(&mut self, acl: AclRef) {
         let Some(list) = self.lists.release(acl.0) else { return };
-        self.written_bytes -= list.written_bytes() as u64;
         self.record_bytes -= entries_bytes(&list);
         self.content_bytes -= list_memory_bytes(&list);
         if !list.group().members().is_empty()
@@ -197,7 +187,7 @@ mod tests {
         assert!(Arc::ptr_eq(table.get(second).group(), table.get(third).group()));
         table.release(second);
         table.release(third);
-        assert_eq!((table.groups.at(0), table.written_bytes, table.record_bytes), (None, 0, 0));
+        assert_eq!((table.groups.at(0), table.record_bytes), (None, 0));
         assert_eq!(table.content_bytes, 0);
     }
 }

@@ -38,7 +38,7 @@ impl Proposal {
     pub fn encode(&self) -> Bytes {
         // Most commands are small writes, so a batch grows the buffer only a few times.
         let mut out = BytesMut::with_capacity(64 + 128 * self.commands.len());
-        write_stamp(&mut out, self.now, Some(self.settings));
+        write_stamp(&mut out, self.now, self.settings);
         out.put_u64(self.origin.member.0);
         out.put_u64(self.origin.incarnation);
         out.put_u64(self.first_sequence);
@@ -63,17 +63,13 @@ impl Proposal {
     /// [`CorruptProposal`] if it is too short, or has an unknown version, whose fields could be in
     /// other places.
     pub fn stamp(encoded: &[u8], now: Now, settings: Settings) -> Result<Bytes, CorruptProposal> {
-        let version = encoded.first().copied();
-        let commands_at = match version {
-            Some(VERSION_WITHOUT_SETTINGS) => 9,
+        let commands_at = match encoded.first().copied() {
             Some(VERSION_WITHOUT_AGE) => 10,
             Some(VERSION) => STAMP_BYTES_MAX,
             _ => return Err(CorruptProposal { what: "version", offset: 0 }),
         };
         let rest = encoded.get(commands_at..).ok_or(CorruptProposal { what: "stamp", offset: 1 })?;
         let mut out = BytesMut::with_capacity(STAMP_BYTES_MAX + rest.len());
-        // Keep the first version if the proposer used it, because that member cannot read later versions.
-        let settings = (version != Some(VERSION_WITHOUT_SETTINGS) || now.age.is_some()).then_some(settings);
         write_stamp(&mut out, now, settings);
         out.put_slice(rest);
         Ok(out.freeze())
@@ -115,16 +111,10 @@ impl Proposal {
 }
 
 /// Writes the version and the fields that belong to it.
-fn write_stamp(out: &mut BytesMut, now: Now, settings: Option<Settings>) {
-    out.put_u8(match (settings, now.age) {
-        (_, Some(_)) => VERSION,
-        (Some(_), None) => VERSION_WITHOUT_AGE,
-        (None, None) => VERSION_WITHOUT_SETTINGS,
-    });
+fn write_stamp(out: &mut BytesMut, now: Now, settings: Settings) {
+    out.put_u8(if now.age.is_some() { VERSION } else { VERSION_WITHOUT_AGE });
     out.put_i64(now.wall_ms);
-    if let Some(settings) = settings {
-        out.put_u8(settings.bits());
-    }
+    out.put_u8(settings.bits());
     if let Some(age) = now.age {
         out.put_u64(age.ms());
     }

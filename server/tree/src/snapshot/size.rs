@@ -10,8 +10,8 @@ use crate::acl::access_list::{AccessList, Group};
 use crate::acl::list_record::{entries_bytes, group_bytes};
 use crate::acl::table::{group_memory_bytes, list_memory_bytes};
 use crate::collections::allocation::allocated_bytes;
+use crate::snapshot::FIXED_BYTES;
 use crate::snapshot::restore::{CorruptSnapshot, FrameReader, NodeSink};
-use crate::snapshot::{FIXED_BYTES, lists_bytes};
 use crate::tree::record::{NODE_BYTES, Record};
 
 /// The number of nodes in one page of lengths. Pages keep the memory small if the numbers of the nodes have gaps.
@@ -57,16 +57,13 @@ impl RestoredSize {
     pub fn finish(self) -> Result<u64, CorruptSnapshot> {
         let (facts, _) = self.frames.end()?;
         let head = FIXED_BYTES + facts.moves_bytes() as u64;
-        Ok(head
-            + lists_bytes(facts.apply_level, self.sums.written_bytes, self.sums.record_bytes)
-            + self.sums.bytes)
+        Ok(head + self.sums.record_bytes + self.sums.bytes)
     }
 }
 
 #[derive(Default)]
 struct Sums {
-    /// The size of the lists with and without expansion. The lists themselves can need most of a member's memory.
-    written_bytes: u64,
+    /// The size of the lists. The lists themselves can need most of a member's memory.
     record_bytes: u64,
     /// The groups that were counted. This set is never iterated.
     groups: HashSet<Arc<Group>, RandomState>,
@@ -86,7 +83,6 @@ impl Sums {
 
 impl NodeSink for Sums {
     fn push_list(&mut self, _: u32, list: AccessList) -> Result<(), &'static str> {
-        self.written_bytes += list.written_bytes() as u64;
         self.record_bytes += entries_bytes(&list);
         self.memory_bytes += SLOT_BYTES + list_memory_bytes(&list);
         if self.groups.insert(list.group().clone()) {

@@ -223,25 +223,34 @@ fn a_snapshot_with_nodes_before_their_parents_passes_its_check() {
     assert!(passes(check, &whole(&mut ensemble.state)));
 }
 
+/// The data of an archive that release 0.1.0 has written.
+const VERSION_1: &[u8] = include_bytes!("snapshot-version-1.bin");
+
 #[test]
-fn a_dropped_snapshot_of_version_2_does_not_affect_the_next_of_version_1() {
+fn a_snapshot_of_version_1_is_read_in_chunks_of_any_size_and_written_as_version_2() {
     /// The version follows the kind and the length of the first frame.
     const VERSION_AT: usize = 5;
-    let (session, path) = (SessionId(1), || "/long".to_owned());
-    let identities = vec![Id::new("digest", format!("{}:hash", "x".repeat(30_000)))];
-    let client = |op| Command::Client { session, attach_epoch: 0, identities: identities.clone(), op };
-    let mut ensemble = filled(vec![Command::CreateSession { session, password: [1; 16], timeout_ms: 4_000 }]);
-    // This list expands to more than 64 MiB, which is too long for version 1.
-    let acl = (0..2_300).map(|perms| Acl { perms, id: Id::new("auth", "") }).collect();
-    let create = WriteOp::Create { path: path(), data: None, acl, flags: 0, with_stat: false };
-    assert!(ensemble.apply(client(create)).result.is_ok());
-    let (mut snapshot, mut first) = (ensemble.state.snapshot_begin(), Vec::new());
-    assert!(!ensemble.state.snapshot_next(&mut snapshot, &mut first, VERSION_AT + 1));
-    assert!(ensemble.apply(client(WriteOp::Delete { path: path(), version: -1 })).result.is_ok());
-    drop(snapshot);
-    let second = whole(&mut ensemble.state);
-    assert_eq!((first[VERSION_AT], second[VERSION_AT]), (2, 1));
-    assert_eq!(dump(&State::restore([second]).expect("a whole snapshot")), dump(&ensemble.state));
+    let mut state = State::restore([VERSION_1]).expect("a whole snapshot");
+    for chunk_bytes in 1..100 {
+        let restored = State::restore(VERSION_1.chunks(chunk_bytes)).expect("a whole snapshot");
+        assert_eq!(dump(&restored), dump(&state));
+    }
+    let written = whole(&mut state);
+    assert_eq!((VERSION_1[VERSION_AT], written[VERSION_AT]), (1, 2));
+    assert_eq!(dump(&State::restore([written]).expect("a whole snapshot")), dump(&state));
+}
+
+#[test]
+fn a_damaged_snapshot_of_version_1_is_refused() {
+    let expected = dump(&State::restore([VERSION_1]).expect("a whole snapshot"));
+    for at in 0..VERSION_1.len() {
+        assert!(State::restore([&VERSION_1[..at]]).is_err());
+        let mut bytes = VERSION_1.to_vec();
+        bytes[at] ^= 0x41;
+        if let Ok(restored) = State::restore([bytes]) {
+            assert_eq!(dump(&restored), expected, "byte {at}");
+        }
+    }
 }
 
 #[test]

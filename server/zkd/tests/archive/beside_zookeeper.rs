@@ -14,7 +14,8 @@ use crate::ensemble::Members;
 #[ignore = "needs Apache ZooKeeper: cargo xtask migration"]
 fn blank_servers_create_no_ensemble_beside_zookeeper_nor_after_it_has_stopped() {
     let _turn = turn();
-    let mut members = Members::configure(3, "tickTime=500\ninitLimit=1\nsyncLimit=10\n");
+    let mut members =
+        Members::configure(3, "zke.firstStartNeedsAll=false\ntickTime=500\ninitLimit=1\nsyncLimit=10\n");
     members[2].command = command(OLD_JARS, "");
     members[2].launch().unwrap();
     let election_port: u16 = members.lines[2].split(':').nth(2).unwrap().parse().unwrap();

@@ -74,6 +74,15 @@ fn a_password_in_single_quotes_is_reported_and_not_shown() {
 }
 
 #[test]
+fn a_login_module_with_only_its_own_login_is_reported() {
+    for (users, is_reported) in [("", true), ("user_a=b", false)] {
+        let jaas = format!("Server {{ ScramLoginModule required username=a password=b {users}; }};");
+        let (starts, report) = check(JAAS, Some(&jaas));
+        assert!(starts && report.contains("define no user") == is_reported, "{report}");
+    }
+}
+
+#[test]
 fn a_port_that_is_used_twice_is_refused_unless_only_http_is_lost() {
     for (lines, expected) in [
         ("admin.serverPort=2181", (false, true)),
@@ -95,8 +104,6 @@ fn directories_that_would_end_a_start_cause_a_warning() {
         (servers, &[][..], None),
         (servers, &["myid"], None),
         (servers, &["lock"], Some("myid: write the N")),
-        ("", &["identity", "log-0001"], None),
-        ("dataLogDir=FILE", &["identity", "log-0001"], Some("is a log in dataDir")),
         ("", &["version-2/log.1"], Some("is data of Apache ZooKeeper")),
     ] {
         let dir = TempDir::new().unwrap();

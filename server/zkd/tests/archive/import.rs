@@ -313,3 +313,31 @@ fn the_commands_in_the_migration_guide_work() {
         assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     }
 }
+
+#[test]
+fn one_of_several_servers_is_exported_and_imported_only_with_consent() {
+    let _turn = turn();
+    let temp = TempDir::new().unwrap();
+    let mut members = Members::start();
+    Raw::connect(members.client(0)).0.call(raw::create("/kept", "", 0)).unwrap();
+    members.iter_mut().for_each(|server| server.kill().unwrap());
+    let [first, second] = ["1", "2"].map(|myid| {
+        let old = temp.path().join(myid);
+        let export = ["export", "--data-dir", text(members[0].data()), "--to", text(&old)];
+        zkd(&export).failed("InvalidRequest", "has the data up to zxid 0x");
+        zkd(&[&export[..], &["--accept-missing-writes"]].concat()).succeeded_without_artifact();
+        // An ensemble of ZooKeeper has elected a leader, and has not stored its servers.
+        fs::write(old.join("version-2/currentEpoch"), "99").unwrap();
+        fs::write(old.join("myid"), myid).unwrap();
+        format!("--from={}", text(&old))
+    });
+    let import = |options: &[&str]| {
+        let data = TempDir::new().unwrap();
+        zkd(&[&["import", "--data-dir", text(data.path()), &first], options].concat())
+    };
+    import(&["--accept-loss"]).failed("InvalidRequest", "--voters");
+    import(&[&first, "--voters=3"]).failed("InvalidRequest", "--from names 1");
+    import(&[&second, "--voters=5"]).failed("InvalidRequest", "--from names 2");
+    import(&[&second, "--voters=3"]).succeeded_without_artifact();
+    import(&["--accept-missing-writes"]).succeeded_without_artifact();
+}

@@ -33,6 +33,8 @@ macro_rules! call {
     };
 }
 
+mod volumes;
+
 impl Pod {
     /// Starts a member of the previous apply level.
     fn launch(name: &'static str, dir: &Path, certificates: &Certificates) -> Pod {

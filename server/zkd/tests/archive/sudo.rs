@@ -94,9 +94,10 @@ fn each_command_leaves_files_that_the_server_can_use() {
         "WARNING: as user 4711",
     );
     machine.expect("zkd check $CONFIG", "can start with this file\n");
-    for change in ["chown root log; chmod 700 log", "chmod 755 log", "rm -r log"] {
+    for change in ["chown root log; chmod 700 log", "chmod 755 log"] {
         machine.expect(&format!("{change}; zkd check $CONFIG"), "who owns the dataDir: cannot write to");
     }
+    machine.expect("rm -r log; zkd check $CONFIG", "log-* is missing");
 }
 
 #[test]

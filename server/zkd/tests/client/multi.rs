@@ -204,6 +204,18 @@ fn a_multi_read_sees_earlier_writes_of_its_session_and_checks_acls() {
     assert!(matches!(results[2], MultiResult::Data { .. }));
 }
 
+/// Regression test for ZooKeeper's CVE-2026-100302. The reply would have 50 GB.
+#[test]
+fn a_multi_read_of_one_large_node_thousands_of_times_harms_only_its_own_connection() {
+    let server = Server::start();
+    let (mut client, mut other) = (Raw::connect(server.address).0, Raw::connect(server.address).0);
+    client.call(raw::create("/n", &"x".repeat(1_000_000), 0)).unwrap();
+    client.send(1, &Request::MultiRead { ops: vec![raw::get("/n"); 50_000] });
+    assert!(client.hung_up());
+    assert_eq!(server.refusals("BatchReply"), 1.0);
+    assert!(other.call(raw::set("/n", "short")).is_ok());
+}
+
 #[test]
 fn a_multi_read_with_an_oversized_response_ends_the_connection_after_the_earlier_replies() {
     let server = Server::start();

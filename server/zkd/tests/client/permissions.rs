@@ -377,3 +377,22 @@ fn identities_end_with_their_connection() {
         assert!(client.hung_up(), "{scheme}");
     }
 }
+
+/// Regression test for ZooKeeper's CVE-2026-100235.
+#[test]
+fn no_write_is_applied_after_the_set_acl_that_forbids_it() {
+    const WRITES: i32 = 50;
+    let server = Server::start();
+    let (mut owner, mut other) = (Raw::connect(server.address).0, Raw::connect(server.address).0);
+    owner.call(raw::create("/n", "", 0)).unwrap();
+    let writes = || (1..=WRITES).map(|xid| (xid, raw::set("/n", "x")));
+    let revoke = Request::SetAcl { path: "/n".to_owned(), acl: acl(perms::READ), version: -1 };
+    other.send_all(&Vec::from_iter(writes()));
+    owner.send_all(&Vec::from_iter([(WRITES + 1, revoke)].into_iter().chain(writes())));
+    let revoked = owner.reply(OpCode::SetAcl).0.zxid;
+    for _ in 0..WRITES {
+        assert_eq!(owner.reply(OpCode::SetData).0.err, Some(ErrorCode::NoAuth));
+        let header = other.reply(OpCode::SetData).0;
+        assert_eq!(header.err, (header.zxid >= revoked).then_some(ErrorCode::NoAuth));
+    }
+}

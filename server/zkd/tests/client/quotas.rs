@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zkd::monitoring::http;
 use zke_test_client::raw::{self, Raw};
-use zke_wire::ErrorCode;
+use zke_wire::{ErrorCode, Request};
 
 use crate::client::server::Server;
 use crate::fetch::get;
@@ -41,4 +41,31 @@ fn by_default_an_exceeded_hard_quota_is_reported_but_not_enforced() {
     set_quota(&mut client, "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=1");
     client.call(raw::create("/q/a", "", 0)).unwrap();
     assert!(metric(&server, "zkd_quota_refused 0") && metric(&server, "zkd_quota_exceeded 1"));
+}
+
+/// Regression test for ZooKeeper's CVE-2026-100300.
+#[test]
+fn misplaced_and_malformed_quota_nodes_do_not_end_the_server() {
+    let mut members = crate::ensemble::Members::configure(1, "enforceQuota=true");
+    members.start_all().unwrap();
+    let (mut client, _) = Raw::connect(members[0].address);
+    set_quota(&mut client, "count=5");
+    client.call(raw::create("/zookeeper/other", "", 0)).unwrap();
+    for parent in ["/zookeeper/quota", "/zookeeper/other", "/zookeeper", "/zookeeper/quota/q"] {
+        for name in ["zookeeper_limits", "zookeeper_stats"] {
+            let path = format!("{parent}/{name}");
+            let _ = client.call(raw::delete(&path));
+            client.call(raw::create(&path, "x", 0)).unwrap();
+            for data in [Some("count="), Some("count=many,bytes=1"), Some("=,=;"), None] {
+                let data = data.map(Into::into);
+                client.call(Request::SetData { path: path.clone(), data, version: -1 }).unwrap();
+                client.call(raw::create("/q/child", "data", 0)).unwrap();
+                client.call(raw::delete("/q/child")).unwrap();
+            }
+        }
+    }
+    client.call(raw::delete("/zookeeper/other/zookeeper_limits")).unwrap();
+    members[0].kill().unwrap();
+    members.start_all().unwrap();
+    assert_eq!(Raw::connect(members[0].address).0.call(raw::create("/q/a", "", 0)), raw::created("/q/a"));
 }

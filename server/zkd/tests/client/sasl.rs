@@ -34,16 +34,23 @@ fn hex_md5(text: impl AsRef<[u8]>) -> String {
 
 /// Returns the digest-response to a challenge, by RFC 2831.
 fn respond(challenge: &[u8], user: &str, password: &str) -> Bytes {
+    respond_as(challenge, user, password, None)
+}
+
+/// Like [`respond`], for a client that may ask to act for another user.
+fn respond_as(challenge: &[u8], user: &str, password: &str, other: Option<&str>) -> Bytes {
     let challenge = std::str::from_utf8(challenge).unwrap();
     let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
     let (realm, cnonce, uri) = ("zk-sasl-md5", "c2FtcGxl", "zookeeper/zk-sasl-md5");
     let mut secret = Md5::digest(format!("{user}:{realm}:{password}")).to_vec();
     secret.extend_from_slice(format!(":{nonce}:{cnonce}").as_bytes());
+    secret.extend(other.iter().flat_map(|other| format!(":{other}").into_bytes()));
+    let authzid = other.map(|other| format!(",authzid=\"{other}\"")).unwrap_or_default();
     let request = hex_md5(format!("AUTHENTICATE:{uri}"));
     let response = hex_md5(format!("{}:{nonce}:00000001:{cnonce}:auth:{request}", hex_md5(secret)));
     Bytes::from(format!(
         "username=\"{user}\",realm=\"{realm}\",nonce=\"{nonce}\",cnonce=\"{cnonce}\",nc=00000001,qop=auth,\
-         digest-uri=\"{uri}\",response={response},charset=utf-8"
+         digest-uri=\"{uri}\",response={response},charset=utf-8{authzid}"
     ))
 }
 
@@ -114,6 +121,19 @@ fn wrong_passwords_and_unknown_users_end_the_connection() {
     token(&mut client, Bytes::new()).unwrap();
     let stale = respond(challenges[0].as_ref().unwrap(), "jaasuser", "jaas_password");
     assert_eq!(token(&mut client, stale), Err(ErrorCode::AuthFailed));
+}
+
+/// Regression test for ZooKeeper's CVE-2026-100252.
+#[test]
+fn a_client_that_asks_to_act_for_the_super_user_stays_itself() {
+    let (server, _, _dir) = start(&[("zookeeper.superUser", "super")]);
+    let (mut client, _) = Raw::connect(server.address);
+    client.call(private("/secret", "sasl", "super")).unwrap();
+    let challenge = token(&mut client, Bytes::new()).unwrap().unwrap();
+    token(&mut client, respond_as(&challenge, "jaasuser", "jaas_password", Some("super"))).unwrap();
+    let identities = raw::who_am_i(&mut client);
+    assert!(identities.contains(&("sasl".to_owned(), "jaasuser".to_owned())), "{identities:?}");
+    assert_eq!(client.call(raw::get("/secret")), Err(ErrorCode::NoAuth));
 }
 
 #[test]

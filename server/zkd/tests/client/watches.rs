@@ -223,7 +223,7 @@ fn set_watches_is_granted_whole_or_ends_the_connection_before_its_first_event() 
         *exist = missing(4_100);
     }
     client.send(-8, &refused);
-    assert!(client.hung_up());
+    assert_eq!(client.xids_to_the_end(), [-8]);
     assert_eq!(server.refusals("Watches").to_string(), "1");
 
     let mut client = Raw::dial(server.address);
@@ -231,6 +231,32 @@ fn set_watches_is_granted_whole_or_ends_the_connection_before_its_first_event() 
     let (data, child) = Default::default();
     client.call(Request::SetWatches { relative_zxid: Zxid(0), data, exist: missing(3_900), child }).unwrap();
     client.call(raw::watching(raw::exists("/"))).expect("the reservation has ended");
+}
+
+/// Clients in Go and Node send the application's requests before and after their watches, and take the zxid of each reply.
+#[test]
+fn the_last_reply_of_a_refused_client_has_the_zxid_from_before_its_absence() {
+    let server = Server::start_with(&[("watchMemoryLimitInKb", "4096")]);
+    let (mut client, granted) = Raw::connect(server.address);
+    client.send(1, &raw::create("/changed", "", 0));
+    let seen = client.reply(OpCode::Create).0.zxid;
+    Raw::connect(server.address).0.call(raw::set("/changed", "x")).unwrap();
+
+    let mut client = Raw::dial(server.address);
+    client.ask_session(&same_session(&granted));
+    let too_many = Vec::from_iter((0..4_100).map(|number| format!("/{number:05}")));
+    client.send_all(&[(1, raw::exists("/")), (2, data_watches(seen, too_many)), (3, raw::exists("/"))]);
+    assert!(client.reply(OpCode::Exists).0.zxid > seen);
+    // Closing a socket with unread input would reset the connection.
+    client.send(4, &raw::exists("/"));
+    let refusal = client.reply(OpCode::SetWatches).0;
+    assert_eq!((refusal.xid, refusal.zxid, refusal.err), (2, seen, Some(ErrorCode::ThrottledOp)));
+    assert!(client.hung_up());
+
+    let mut client = Raw::dial(server.address);
+    client.ask_session(&same_session(&granted));
+    client.send(1, &data_watches(refusal.zxid, vec!["/changed".to_owned()]));
+    expect_event(&mut client, NodeDataChanged, "/changed");
 }
 
 #[test]

@@ -118,7 +118,8 @@ fn the_requests_of_a_returning_crowd_do_not_exceed_the_memory_limit_while_they_w
         client.send(-8, &Request::SetWatches { relative_zxid: Zxid(0), data: vec![], exist, child: vec![] });
     }
     server.resume().unwrap();
-    let granted = crowd.iter_mut().filter_map(Raw::try_frame).count();
+    let granted =
+        crowd.iter_mut().filter_map(Raw::try_frame).filter(|reply| reply.ends_with(&[0; 4])).count();
     let peak_mib = (memory_bytes(&server, "VmHWM:") - memory_bytes(&server, "RssFile:")) >> 20;
     assert!(granted > 0 && peak_mib < LIMIT_MIB, "{granted} were granted, with {peak_mib} MiB");
 }

@@ -63,7 +63,7 @@ fn a_client_is_disconnected_if_its_watches_cannot_be_set_again() {
     assert_eq!((0..200).find_map(|number| client.call(watch(number)).err()), Some(ErrorCode::ThrottledOp));
     let data = vec!["/lock".to_owned()];
     client.send(-8, &Request::SetWatches { relative_zxid: Zxid(0), data, exist: vec![], child: vec![] });
-    assert!(client.hung_up());
+    assert_eq!(client.xids_to_the_end(), [-8]);
 }
 
 #[test]

@@ -195,7 +195,7 @@ impl Machines {
                 (1..=3).map(|other| format!("server.{other}={}:2888:3888;2181\n", host(other))).collect();
             let config = format!(
                 "dataDir={}\ntickTime=500\ninitLimit=4\nminSessionTimeout=4000\nsslQuorum=false\n\
-                 admin.enableServer=false\n{servers}",
+                 zke.firstStartNeedsAll=false\nadmin.enableServer=false\n{servers}",
                 server.data().display()
             );
             fs::write(server.config(), config).unwrap();

@@ -49,6 +49,28 @@ fn added_servers_join_the_ensemble_and_a_needed_member_delays_its_stop() {
     assert!(!members[1].log().contains("grace period"));
 }
 
+#[test]
+fn client_addresses_that_were_stored_before_are_no_longer_published() {
+    let mut members = Members::configure(3, &CHART.replace("helmChart", "firstStartNeedsAll"));
+    let wait_for_addresses = |members: &Members, addresses: usize| {
+        let are_published = || {
+            let text = raw::data_of(Raw::connect(members[0].address).0.call(raw::get("/zookeeper/config"))).0;
+            (text.matches("server.").count(), text.matches(';').count()) == (3, addresses)
+        };
+        wait_until("the configuration is written", LIMIT, are_published).unwrap();
+    };
+    let with_addresses = members.lines.join("\n");
+    members.iter().for_each(|member| member.edit(|text| text + &with_addresses).unwrap());
+    members.start_all().unwrap();
+    wait_for_addresses(&members, 3);
+    for member in members.iter_mut() {
+        member.kill().unwrap();
+        member.edit(|text| text.replace("firstStartNeedsAll", "helmChart")).unwrap();
+    }
+    members.start_all().unwrap();
+    wait_for_addresses(&members, 0);
+}
+
 /// The disruption budget counts the member that is cut off, so Kubernetes may evict another one.
 #[test]
 fn a_member_that_is_cut_off_stays_ready_for_a_while_and_the_delayed_stop_protects_the_quorum() {
@@ -86,16 +108,6 @@ fn a_member_that_is_cut_off_stays_ready_for_a_while_and_the_delayed_stop_protect
     })
     .unwrap();
     assert!(!is_ready());
-}
-
-#[test]
-fn the_rule_for_a_first_start_is_also_a_setting() {
-    let mut members = Members::configure(3, &CHART.replace("helmChart", "firstStartNeedsAll"));
-    (0..2).for_each(|member| members[member].launch().unwrap());
-    members[0].wait_logged("a new ensemble needs all of them", 1).unwrap();
-    sleep(Duration::from_secs(2));
-    assert!(!members[0].log().contains("creating a new ensemble"));
-    members.start_all().unwrap();
 }
 
 #[test]

@@ -13,10 +13,11 @@ use zke_test_client::raw::{self, Raw};
 
 use crate::ensemble::Members;
 use crate::members::LIMIT;
+use crate::members::reconfig::{ENABLED, client, reconfig};
 use crate::members::sync;
 
 /// With these lines, a majority waits half a second for missing servers.
-const IMPATIENT: &str = "tickTime=500\ninitLimit=1\nminSessionTimeout=4000\n";
+const IMPATIENT: &str = "zke.firstStartNeedsAll=false\ntickTime=500\ninitLimit=1\nminSessionTimeout=4000\n";
 /// Longer than two such servers need to create an ensemble.
 const WATCHED: Duration = Duration::from_secs(3);
 
@@ -105,4 +106,55 @@ fn a_proxy_in_front_of_an_absent_server_does_not_prevent_the_first_start() {
     members[0].wait_serving().unwrap();
     create_node(&members[0]);
     expect_node(&mut members[1]);
+}
+
+#[test]
+fn an_emptied_majority_waits_for_the_server_with_the_data() {
+    let mut members = Members::start_configured(&IMPATIENT.replace("zke.firstStartNeedsAll=false\n", ""));
+    create_node(&members[0]);
+    expect_node(&mut members[2]);
+    members.iter_mut().for_each(|server| server.kill().unwrap());
+    for member in 0..2 {
+        members[member].lose_disk(member + 1).unwrap();
+        members[member].launch().unwrap();
+    }
+    members[0].wait_logged("zke.firstStartNeedsAll=false lets a majority begin", 1).unwrap();
+    sleep(WATCHED);
+    assert!(members[0].log().contains("servers are missing: server.3"), "{}", members[0].last_log_lines());
+    assert!((0..2).all(|member| members[member].mode().is_none()), "{}", members.last_log_lines());
+}
+
+/// The file of the first server lists only that server.
+#[test]
+fn the_emptied_first_server_of_a_grown_ensemble_joins_it_again() {
+    let settings = format!("{ENABLED}standaloneEnabled=false\n");
+    let mut members = Members::configure(3, &settings);
+    let [own, second, third] = [0, 1, 2].map(|member| members.lines[member].clone());
+    members[0].configure(&format!("{settings}{own}")).unwrap();
+    members[0].start().unwrap();
+    create_node(&members[0]);
+    let mut admin = client(&members, 0);
+    for (member, line) in [(1, second), (2, third)] {
+        members[member].launch().unwrap();
+        wait_until("the server is added", LIMIT, || admin.call(reconfig(Some(&line), None)).is_ok()).unwrap();
+        wait_until("it votes", LIMIT, || is_healthy(&members[member])).unwrap();
+    }
+    members[0].kill().unwrap();
+    members[0].lose_disk(1).unwrap();
+    members[0].launch().unwrap();
+    expect_node(&mut members[0]);
+}
+
+#[test]
+fn without_autocreate_a_blank_server_joins_but_founds_only_once_with_its_file() {
+    let mut members = Members::configure(3, "db.autocreate=false\n");
+    (0..3).for_each(|member| members[member].launch().unwrap());
+    (0..3).for_each(|member| members[member].wait_logged("create the file initialize", 1).unwrap());
+    let permit = members[0].data().join("initialize");
+    members[0].kill().unwrap();
+    fs::write(&permit, "").unwrap();
+    members[0].start().unwrap();
+    create_node(&members[0]);
+    (1..3).for_each(|member| expect_node(&mut members[member]));
+    wait_until("the file is deleted", LIMIT, || !permit.exists()).unwrap();
 }

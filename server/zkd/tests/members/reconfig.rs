@@ -128,7 +128,8 @@ fn an_ensemble_of_one_grows_and_its_disk_starts_only_as_that_server() {
         assert!(!members[0].wait_end().unwrap().success());
         assert!(members[0].log().contains(refusal), "{}", members[0].last_log_lines());
     }
-    // Use another path to the same directory.
+    // A refused start creates no directory. Use another path to the same one.
+    fs::create_dir(members[0].data().join("moved")).unwrap();
     let data = members[0].data().display().to_string();
     members[0].edit(|_| format!("{first}dataLogDir={data}/moved/..\n")).unwrap();
     members[0].start().unwrap();

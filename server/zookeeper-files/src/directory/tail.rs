@@ -1,19 +1,20 @@
 //! Reads the end of a server's log, for a reader that has everything before it. No snapshot is opened, so the time does
 //! not grow with the tree.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use zke_wire::transaction::is_next;
 
 use super::missing::EpochSnapshot;
 use super::progress::read;
-use super::{Directory, DirectoryError, FOLDERS, FileDamage, Position, epoch, epoch_of, find};
+use super::{Directory, DirectoryError, FileDamage, Position, epoch_of, find, unreadable};
 use crate::log::Log;
+use crate::volume::{read_myid, search};
 
 /// The depth at which a `dataDir` is still found in a volume. The usual charts need two levels.
-const SEARCH_DEPTH: u32 = 3;
+const SEARCH_DEPTH: usize = 3;
 
 impl Directory {
     /// Finds the `dataDir` and the `dataLogDir` of one server in or below `paths`. Also returns the server's id.
@@ -22,8 +23,12 @@ impl Directory {
     /// [`DirectoryError`], unless exactly one server is found.
     pub fn search(paths: &[PathBuf]) -> Result<(i64, Directory), DirectoryError> {
         let (mut servers, mut logs) = (Vec::new(), Vec::new());
-        for folder in paths.iter().flat_map(|path| with_files(path, SEARCH_DEPTH)) {
-            servers.extend(epoch(&folder.join("myid"))?.map(|id| (id, folder.clone())));
+        for folder in paths.iter().flat_map(|path| search(path, SEARCH_DEPTH)).flatten() {
+            let id = match read_myid(&folder) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+                read => read.map_err(unreadable(&folder.join("myid")))?,
+            };
+            servers.extend(id.map(|id| (id.cast_signed(), folder.clone())));
             match find(&folder) {
                 Err(DirectoryError::Nothing { .. }) => {}
                 found => logs.extend(found?.2.iter().map(|log| (log.zxid, folder.clone()))),
@@ -69,12 +74,4 @@ impl Directory {
         }
         Ok((is_reached && last >= end.zxid).then_some(tail))
     }
-}
-
-/// Returns the folders that contain ZooKeeper's own folder. Unreadable ones, such as `lost+found`, are skipped.
-fn with_files(path: &Path, depth: u32) -> Vec<PathBuf> {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let below = entries.filter(|entry| depth > 0 && entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    let own = path.join(FOLDERS[0]).is_dir().then(|| path.to_owned());
-    own.into_iter().chain(below.flat_map(|entry| with_files(&entry.path(), depth - 1))).collect()
 }

@@ -32,12 +32,12 @@ fn record() -> Result<()> {
     let release =
         release.with_context(|| format!("{commit} is not listed in testing/releases/src/lib.rs"))?;
     let zkd = history::programs(release.commit, release.build)?.join("zkd");
-    let definitions = definitions::describe(&history::sources(release.commit)?)?;
-    for part in definitions.iter().chain(&server::describe(&zkd)?) {
-        part.write(&release.folder()?)?;
-    }
     fixtures::record(&zkd, release)?;
     if release == LATEST {
+        let definitions = definitions::describe(&history::sources(release.commit)?)?;
+        for part in definitions.iter().chain(&server::describe(&zkd)?) {
+            part.write(&release.folder()?)?;
+        }
         fixtures::describe_following(&zkd)?.write(&release.folder()?)?;
     }
     Ok(())

@@ -1,11 +1,11 @@
-//! Members of the latest release and of the present version in one ensemble.
+//! Members of a release and of the present version in one ensemble.
 
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 use zke_admin::v1::{StatusRequest, TakeControlRequest, TransferLeadershipRequest};
 use zke_kit::server::{self, Server};
-use zke_releases::{LATEST, history};
+use zke_releases::{LATEST, RELEASES, history};
 use zke_test_client::raw;
 
 use crate::answers::{call, log_in};
@@ -52,6 +52,36 @@ fn a_swapped_ensemble_is_updated_rolled_back_handed_back_and_swapped_again_by_bo
         site.servers.start_all()?;
         call(&mut log_in(site.servers[2].address)?.0, raw::get("/kept"))?;
         swap::hand_back(&site, through)?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the Git history: cargo xtask test --only old-upgrade"]
+fn a_leader_of_0_1_0_is_refused_and_a_full_stop_keeps_the_data() -> Result<()> {
+    let (old, present) =
+        (history::programs(RELEASES[1].commit, RELEASES[1].build)?.join("zkd"), present_zkd()?);
+    let mut site = Site::configure(&old, 3, "")?;
+    site.launch_empty()?;
+    let leader = site.servers.wait_serving()?;
+    call(&mut log_in(site.servers[leader].address)?.0, raw::create("/early", "", 0))?;
+
+    let updated = &mut site.servers[(leader + 1) % 3];
+    updated.shut_down()?;
+    updated.command = server::zkd(&present);
+    updated.launch()?;
+    updated.wait_logged("or stop all of them and start them with this version", 1)?;
+    ensure!(updated.mode().is_none(), "it serves under a leader that is too old");
+    call(&mut log_in(site.servers[leader].address)?.0, raw::create("/late", "", 0))?;
+
+    for server in site.servers.iter_mut() {
+        server.shut_down()?;
+        server.command = server::zkd(&present);
+    }
+    site.servers.start_all()?;
+    for server in site.servers.iter() {
+        let mut client = log_in(server.address)?.0;
+        ["/early", "/late"].into_iter().try_for_each(|path| call(&mut client, raw::get(path)).map(drop))?;
     }
     Ok(())
 }

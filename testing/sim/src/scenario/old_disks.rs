@@ -1,7 +1,9 @@
 //! Gives one, several or all members an earlier copy of their disk, and lets the others return later.
 //!
-//! Writes from before a rollback may be lost, so the checker cannot judge these runs. [`rules`] does.
+//! Writes from before a rollback may be lost, so the checker cannot judge these runs. [`rules`] does. In the last
+//! round, members know that their disks are copies: see [`claims`].
 
+mod claims;
 mod rules;
 
 use std::time::Duration;
@@ -56,6 +58,7 @@ async fn story(world: World, mut random: StdRng) {
     for _ in 0..2 {
         story.round().await;
     }
+    story.round_with_claims().await;
 }
 
 struct Story {

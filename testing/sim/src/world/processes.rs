@@ -113,6 +113,7 @@ impl World {
             wall_ahead_ms: Arc::default(),
             memory: Arc::default(),
             swap: None,
+            claim_uid: None,
         });
         machines.len() - 1
     }
@@ -137,6 +138,14 @@ impl World {
     /// Sets the memory limit of a machine, and the use that its process measures.
     pub fn set_memory(&self, member: usize, memory: Option<Memory>) {
         *self.inner.machines.lock()[member].memory.lock() = memory;
+    }
+
+    /// Gives the disk of a machine a new claim, and tells its uid to the process, as the operator does.
+    pub(crate) fn set_claim(&self, member: usize, uid: &str) {
+        self.inner.machines.lock()[member].claim_uid = Some(uid.to_owned());
+        if let Some(process) = self.process(member) {
+            process.clients.member.set_claim(Some(uid.to_owned()));
+        }
     }
 
     pub(crate) fn set_swap(&self, member: usize, swap: Arc<Swap>) {
@@ -239,6 +248,7 @@ impl World {
         let time = ProcessTime::default();
         let raft_time = time.other_thread();
         let ensemble = raft_time.run(Member::start(setup)).await?;
+        ensemble.set_claim(self.inner.machines.lock()[member].claim_uid.clone());
         let random = entrance::random(fresh_member_id);
         let clients = Clients::new(ensemble, hub, stats, of_clients, Arc::default(), random);
         let process = Process { clients, witness, failed: Arc::default(), time: time.clone(), raft_time };

@@ -176,7 +176,7 @@ fn two_of_five_disks_are_replaced_one_after_the_other() {
 #[test]
 fn no_disk_is_replaced_without_a_majority_or_a_file_or_against_the_setting() {
     let off = Options { replace_blank_disks: false, ..listing(3) };
-    let configured = zke_consensus::Configured::ByOperator { client_port: 2181 };
+    let configured = zke_consensus::Configured::ByOperator;
     for (options, count) in [(listing(3), 2), (off, 1), (Options { configured, ..listing(3) }, 1)] {
         world::run_with(2, options, move |world: World| async move {
             let leader = world.start_with_session(3).await;

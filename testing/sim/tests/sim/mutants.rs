@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 49] = [
+const FINDS: [Find; 51] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -140,6 +140,8 @@ const FINDS: [Find; 49] = [
         "DUR",
         "old_disks::the_writes_of_a_second_leader_of_a_term_are_kept",
     ),
+    find("copy-votes", "DUR", 1).within(Scenario::OldDisks),
+    find("copy-elects-any-log", "DUR", 1).within(Scenario::OldDisks),
     find("no-fence", "MODEL", 1).within(Scenario::Swap),
     find("any-copy-chosen", "DUR", 1).within(Scenario::Swap),
     find("export-while-serving", "DUR", 1).within(Scenario::Swap),

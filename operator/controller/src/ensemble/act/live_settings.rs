@@ -52,7 +52,14 @@ fn briefing(ensemble: &Ensemble, observation: &Observation) -> Briefing {
         let address = observation.pods.get(&ordinal)?.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
         Some((names.peer_address(&names.pod(ordinal)), address))
     });
+    // A pod also mounts a claim that lacks our labels, as a restored one often does.
+    let claims = observation.claims.iter().map(|(ordinal, claim)| (ordinal, &claim.metadata));
+    let claims = claims.chain(&observation.taken);
     Briefing {
+        ensemble_id: status.ensemble_id.clone(),
+        claim_uids: claims
+            .filter_map(|(ordinal, claim)| Some((names.pod(*ordinal), claim.uid.clone()?)))
+            .collect(),
         former_ids: observation.former_ids(ensemble).filter(is_replaced).map(str::to_owned).collect(),
         addresses: addresses.collect(),
     }

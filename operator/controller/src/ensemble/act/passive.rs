@@ -15,7 +15,7 @@ use crate::model::ensemble::Ensemble;
 use crate::model::metadata::complete;
 use crate::model::ownership::{apply, is_owned};
 
-/// Applies the objects that pods need, but that do not change any pod or member, unless the ensemble is suspended.
+/// Applies the objects that pods need, but that do not change any pod or member, unless the ensemble is frozen.
 /// The plan controls the StatefulSet and the budget.
 pub async fn apply_passive(
     client: &Client,
@@ -24,7 +24,7 @@ pub async fn apply_passive(
     revisions: &Revisions,
     observation: &Observation,
 ) -> Result<(), Error> {
-    if ensemble.spec.suspend {
+    if observation.is_frozen(ensemble) {
         return Ok(());
     }
     complete(client, ensemble, observation.budget.clone()).await;
@@ -41,13 +41,13 @@ pub async fn apply_passive(
     templates.and(live).and(account).and(headless.map(drop))
 }
 
-/// Applies the objects that only clients need, unless the ensemble is suspended.
+/// Applies the objects that only clients need, unless the ensemble is frozen.
 pub async fn apply_for_clients(
     client: &Client,
     ensemble: &Ensemble,
     observation: &Observation,
 ) -> Result<(), Error> {
-    if ensemble.spec.suspend {
+    if observation.is_frozen(ensemble) {
         return Ok(());
     }
     let (service, discovery) =

@@ -58,6 +58,7 @@ pub fn client(ensemble: &Ensemble, observation: &Observation) -> Service {
             ports: Some(ports),
             load_balancer_source_ranges: (!ranges.is_empty()).then(|| ranges.clone()),
             external_traffic_policy: client.external_traffic_policy.map(|policy| format!("{policy:?}")),
+            traffic_distribution: client.traffic_distribution.map(|preference| format!("{preference:?}")),
             ..ServiceSpec::default()
         }),
         ..Service::default()

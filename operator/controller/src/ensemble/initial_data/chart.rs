@@ -19,6 +19,7 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 use zke_api::{ENSEMBLE_LABEL, FromChart, MOVED_TO_ANNOTATION, ServerClaim};
 use zke_plan::{Chart, ChartClaims, ChartMembers, EnsembleId, JobState, MemberId};
+use zke_report::Reason;
 
 use self::results::{Checks, LATE_AFTER, Progress, Rigour};
 use super::import::claim_of_pod;
@@ -77,10 +78,16 @@ impl Restoration {
         for (server, place, revision) in from.to_check(ensemble, own_uid) {
             let files = Files::Member(server.clone(), place);
             let name = check_job(ensemble, source, &files, &self.image, &revision);
-            // The tree may have grown while the move was waiting for something else.
-            let is_stale =
-                |job: &Job| rigour == Rigour::All && !spec.check_only && has_ended_before(job, RETRY_AFTER);
-            checks.push((server, progress(client, jobs.get(&name), is_stale, &mut self.outdated).await?));
+            let runs_again = |job: &Job, finding: &Finding| match (rigour, finding) {
+                // The tree may have grown while the move was waiting for something else.
+                (Rigour::All, _) if !spec.check_only => has_ended_before(job, RETRY_AFTER),
+                // The volume of a stopped member does not change, and a majority would not wait for another Job.
+                (Rigour::Majority, Finding::Failed(failure)) if failure.kind() == Reason::InvalidRequest => {
+                    false
+                }
+                _ => is_due_again(job),
+            };
+            checks.push((server, progress(client, jobs.get(&name), runs_again, &mut self.outdated).await?));
             self.checks.insert(name, Data { files, epoch_above: 0 });
         }
         self.outdated.extend(earlier_checks(jobs, &ensemble.names.check_archive_job(""), &self.checks));
@@ -89,7 +96,10 @@ impl Restoration {
             job.creation_timestamp().is_none_or(|at| Timestamp::now().duration_since(at.0) > LATE_AFTER)
         };
         from.has_recent_checks = !self.checks.keys().all(|name| jobs.get(name).is_some_and(is_old));
-        (self.check, self.check_message) = match checks.newest(rigour, &ensemble.spec.storage.size) {
+        let ahead = checks.ahead_of_serving(|server| from.serves(ensemble, server));
+        let newest =
+            checks.newest(rigour, &ensemble.spec.storage.size).and_then(|it| ahead.map_or(Ok(it), Err));
+        (self.check, self.check_message) = match newest {
             _ if !self.outdated.is_empty() => (JobState::Absent, None),
             Ok((server, epoch_above)) => {
                 self.data = Some(Data { files: Files::Member(server.clone(), Place::Alone), epoch_above });
@@ -102,7 +112,9 @@ impl Restoration {
         for (server, _) in checks.0.iter().filter(|_| rigour == Rigour::Majority) {
             let pod = json!(jobs::seal(ensemble, String::new(), &server.claim_name).spec);
             let name = ensemble.names.seal_job(&source.digest(&format!("{pod}{own_uid:?}")));
-            seals.push(progress(client, jobs.get(&name), |_| false, &mut failed_seals).await?);
+            seals.push(
+                progress(client, jobs.get(&name), |job, _| is_due_again(job), &mut failed_seals).await?,
+            );
             seal_jobs.push(jobs::seal(ensemble, name, &server.claim_name));
         }
         (from.seal, from.seal_message) = checks.sealed(&seals);
@@ -157,6 +169,14 @@ impl Move {
             Some((server.clone(), Place::Beside(node), revision))
         };
         self.servers.iter().filter_map(check).collect()
+    }
+
+    /// Whether the chart still runs the member of these claims, and its pod is ready.
+    fn serves(&self, ensemble: &Ensemble, server: &ServerClaim) -> bool {
+        let ready = self.writers.iter().filter(|pod| self.set.is_some() && pods::is_ready(pod));
+        let mut servers =
+            ready.filter_map(|pod| self.servers.get(&ensemble.names.pod_ordinal(&pod.name_any())?));
+        servers.any(|it| it.claim_name == server.claim_name)
     }
 
     pub fn observed(&self) -> Chart {
@@ -247,14 +267,14 @@ pub fn names_of(server: &ServerClaim) -> impl Iterator<Item = &str> {
 async fn progress(
     client: &Client,
     job: Option<&Job>,
-    is_stale: impl Fn(&Job) -> bool,
+    runs_again: impl Fn(&Job, &Finding) -> bool,
     outdated: &mut Vec<Job>,
 ) -> Result<Progress, Error> {
     let Some(job) = job else { return Ok(Progress::Absent) };
     let pods = objects::pods(client, job).await?;
     let finding = Finding::at_once(job, &pods).explained(client, job, &pods).await;
-    let progress =
-        Progress::of(job, finding, Timestamp::now()).filter(|_| !is_due_again(job) && !is_stale(job));
+    let is_outdated = runs_again(job, &finding);
+    let progress = Progress::of(job, &pods, finding, Timestamp::now()).filter(|_| !is_outdated);
     outdated.extend(progress.is_none().then(|| job.clone()));
     Ok(progress.unwrap_or(Progress::Absent))
 }

@@ -73,7 +73,6 @@ impl InPlace {
         zke_plan::InPlace {
             request,
             safety_backup: self.safety_backup.state,
-            backup_awaits_stop: self.safety_backup.awaits_stop,
             overdue: status.operation.as_ref().is_some_and(|operation| operation.deadline.0 < now),
             stopped_ids: stopped.filter_map(|record| record.previous_ensemble_id.parse().ok()).collect(),
             has_ready_member: false,

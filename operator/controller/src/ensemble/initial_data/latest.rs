@@ -20,7 +20,6 @@ use crate::job::destination::{keys_revision, missing};
 use crate::job::finding::Finding;
 use crate::job::outcome::JobFailure;
 use crate::job::{self, Mount, REPORT_PATH, archive};
-use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::text::digest;
 
@@ -135,18 +134,12 @@ fn build(ensemble: &Ensemble, latest: &Latest, revision: &str) -> Job {
     let (location, backed_up) =
         (archive::location(&latest.destination), latest.backed_up(&names.namespace, &names.name));
     let command = ["zkd", "latest", &location, "--ensemble", &backed_up, "--report", REPORT_PATH];
-    let image = match ensemble
-        .spec
-        .image
-        .repository
-        .as_ref()
-        .filter(|_| !Capability::Listing.is_in(&ensemble.version))
-    {
-        Some(repository) => format!("{repository}:{}", env!("CARGO_PKG_VERSION")),
-        None => ensemble.image(),
-    };
-    let mut pod =
-        job::pod(Some(ensemble), image, command.map(str::to_owned).into(), &ensemble.spec.job_resources);
+    let mut pod = job::pod(
+        Some(ensemble),
+        ensemble.image(),
+        command.map(str::to_owned).into(),
+        &ensemble.spec.job_resources,
+    );
     archive::attach(&mut pod, &latest.destination, Mount::ReadOnly);
     jobs::job(ensemble, names.find_latest_job(&digest(&(&pod, latest, revision))), pod)
 }

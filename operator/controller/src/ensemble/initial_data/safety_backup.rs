@@ -1,9 +1,8 @@
 //! Creates and observes the backup of the data that a restore in place replaces. It has no owner and belongs to no
 //! schedule, so only a user deletes it.
 
-use jiff::Timestamp;
 use kube::api::ObjectMeta;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client};
 use zke_api::{
     BackupPhase, BackupSource, DeletionPolicy, Destination, EnsembleRef, RESTORE_LABEL, RestoreRecord,
     ZkBackup, ZkBackupSpec, condition,
@@ -13,20 +12,13 @@ use zke_plan::JobState;
 use crate::error::Error;
 use crate::job::objects;
 use crate::kubernetes::apply::post_params;
-use crate::model::capability::Capability;
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::inherit_untracked;
 use crate::model::restores::AFTER_STOP_ANNOTATION;
 
-/// The time for which clients wait for the pod of a backup that cannot await the stop. It is enough to attach a volume and
-/// pull an image.
-const START_LIMIT_S: i64 = 120;
-
 #[derive(Clone, Debug, Default)]
 pub struct SafetyBackup {
     pub state: JobState,
-    /// Whether the backup has [`AFTER_STOP_ANNOTATION`], or would get it.
-    pub awaits_stop: bool,
     /// What the backup waits for, or why it has failed.
     pub message: Option<String>,
 }
@@ -34,33 +26,25 @@ pub struct SafetyBackup {
 impl SafetyBackup {
     /// Observes the backup of the restore that is being prepared.
     pub async fn read(client: &Client, ensemble: &Ensemble) -> Result<Self, Error> {
-        let Some(RestoreRecord { safety_backup: Some(name), time, .. }) = ensemble.status.restores.last()
-        else {
+        let Some(RestoreRecord { safety_backup: Some(name), .. }) = ensemble.status.restores.last() else {
             return Ok(Self::default());
         };
         let namespace = &ensemble.names.namespace;
         let api: Api<ZkBackup> = Api::namespaced(client.clone(), namespace);
         let backup = api.get_opt(name).await.map_err(Error::kubernetes("reading the safety backup"))?;
-        let (unstarted, awaits_stop) = match &backup {
-            Some(backup) => (JobState::Waiting, backup.annotations().contains_key(AFTER_STOP_ANNOTATION)),
-            None => (JobState::Absent, can_await_stop(ensemble)),
-        };
+        let unstarted = if backup.is_some() { JobState::Waiting } else { JobState::Absent };
         let status = backup.and_then(|backup| backup.status).unwrap_or_default();
-        let is_late = Timestamp::now().duration_since(time.0).as_secs() > START_LIMIT_S;
         let (state, what) = match status.phase {
             Some(BackupPhase::Succeeded) => (JobState::Succeeded, "has succeeded".to_owned()),
             Some(BackupPhase::Failed) => (JobState::Failed, "has failed".to_owned()),
             _ if has_started(client, namespace, status.job.as_deref()).await? => {
                 (JobState::Running, "has not finished".to_owned())
             }
-            _ if is_late && !awaits_stop => {
-                (JobState::Failed, format!("has not started within {START_LIMIT_S} s"))
-            }
             _ => (unstarted, "has not started".to_owned()),
         };
         let ready = status.conditions.iter().find(|known| known.type_ == condition::READY);
         let why = ready.map(|ready| format!(": {}: {}", ready.reason, ready.message)).unwrap_or_default();
-        Ok(Self { state, awaits_stop, message: Some(format!("ZkBackup {name} {what}{why}")) })
+        Ok(Self { state, message: Some(format!("ZkBackup {name} {what}{why}")) })
     }
 }
 
@@ -73,8 +57,7 @@ pub async fn create(
     let metadata = ObjectMeta {
         name: record.safety_backup.clone(),
         labels: Some([(RESTORE_LABEL.to_owned(), record.name.clone())].into()),
-        annotations: can_await_stop(ensemble)
-            .then(|| [(AFTER_STOP_ANNOTATION.to_owned(), "true".to_owned())].into()),
+        annotations: Some([(AFTER_STOP_ANNOTATION.to_owned(), "true".to_owned())].into()),
         ..ObjectMeta::default()
     };
     let spec = ZkBackupSpec {
@@ -91,10 +74,6 @@ pub async fn create(
         .await
         .map(drop)
         .map_err(Error::kubernetes("creating the safety backup"))
-}
-
-fn can_await_stop(ensemble: &Ensemble) -> bool {
-    Capability::BackupAfterStop.lacking(&ensemble.status).is_none()
 }
 
 /// Whether a pod runs or has succeeded. Clients are not stopped for one that has failed.

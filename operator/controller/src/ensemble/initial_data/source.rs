@@ -75,7 +75,7 @@ impl Source {
     /// of a Job never changes, so a corrected spec gets another Job.
     pub fn digest(&self, pod: &str) -> String {
         let digest = Sha256::digest(self.mark().unwrap_or_else(|| self.named.clone()) + pod);
-        digest.iter().take(4).fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"))
+        hex::encode(&digest[..4])
     }
 }
 

@@ -89,6 +89,7 @@ impl Observation {
             fault_ages: BTreeMap::new(),
             class_missing: self.volumes.class_missing,
             due_apply_level: due_apply_level(ensemble, self, wall_clock),
+            too_old: self.too_old.clone(),
             logs: self
                 .answers
                 .iter()
@@ -110,7 +111,7 @@ impl Observation {
         let set = self.stateful_set.as_ref()?;
         let status = set.status.as_ref()?;
         let revision = status.update_revision.clone().map(Revision)?;
-        // Release 0.1 wrote another mark for the same template.
+        // A template that was read from the revision of the pods has another mark.
         let carried = set.annotations().get(TEMPLATE_ANNOTATION) == Some(&template.mark)
             || template.pod_revision.as_ref() == Some(&revision);
         let noticed = status.observed_generation >= set.metadata.generation;
@@ -151,6 +152,7 @@ impl Observation {
             outdated: claims::is_outdated(&ensemble.spec.storage, claim) && !self.is_next_set_refused,
             replace_asked: claims::is_replace_requested(claim),
             history_conflict: claims::has_history_conflict(claim, self.answers.get(&ordinal)),
+            restored_copy: self.answers.get(&ordinal).is_some_and(|answer| answer.restored_copy),
             lost: claims::is_lost(claim),
             volume_forbidden: self.volumes.forbidden.contains(&ordinal),
         }
@@ -220,7 +222,7 @@ fn observed_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option
     })
 }
 
-/// Returns the end of the member's log. `None` for a release that cannot be recovered.
+/// Returns the end of the member's log. `None` if the member has not reported it.
 fn observed_log(answer: &StatusResponse) -> Option<Log> {
     let (term, index) = (answer.last_log_term, answer.last_log_index);
     (term > 0).then(|| Log { term, index, voter_sets: voter_sets(answer) })

@@ -24,7 +24,6 @@ use zke_plan::Revision;
 
 pub use revisions::Revisions;
 
-use crate::ensemble::earlier_releases::release_0_1;
 use crate::ensemble::observe::{Observation, pod_state};
 use crate::kubernetes::pods::is_ready;
 use crate::model::ensemble::Ensemble;
@@ -44,8 +43,6 @@ pub struct WantedTemplate {
     pub rendered: String,
     /// The template for the present spec, followed by those that pods still have or that may be restored.
     pub in_use: Vec<StoredTemplate>,
-    /// The mark that release 0.1 gave to the template for the present spec.
-    release_0_1: String,
     /// The template for the present spec has failed, and there is no other one that could be restored.
     has_no_other: bool,
     /// `spec.progressDeadlineSeconds`.
@@ -94,44 +91,36 @@ impl WantedTemplate {
         observation: &Observation,
     ) -> Self {
         let names = &ensemble.names;
-        let release_0_1 = release_0_1::mark(ensemble, observation.stateful_set.as_ref());
         let used = used_revisions(ensemble, observation);
         let mut in_use = stored_templates(ensemble, revisions, &used);
         let rendered = StoredTemplate::new(names, rendered, None);
         let earlier = spec_digest::digest_with_live_settings(ensemble);
-        let made_for = |digests: &[&String]| {
-            let failed = ensemble.status.rejected.as_ref().map(|rejected| &rejected.template);
-            let same =
-                in_use.iter().enumerate().filter(|(_, kept)| digests.contains(&&kept.template.spec_digest));
-            // Two stored templates can match the same spec if the newer one was applied through `Immediate`. If the
-            // newer one has failed, `OnUpdate` uses the older one.
-            same.min_by_key(|(_, kept)| Some(&kept.status.revision) == failed).map(|(position, _)| position)
-        };
         let latched = match ensemble.spec.update_policy.operator_template {
             OperatorTemplate::Immediate => {
                 in_use.iter().position(|kept| kept.status.revision == rendered.status.revision)
             }
             OperatorTemplate::OnUpdate => {
-                made_for(&[&rendered.template.spec_digest, &earlier]).or_else(|| made_for(&[&release_0_1]))
+                let digests = [&rendered.template.spec_digest, &earlier];
+                let failed = ensemble.status.rejected.as_ref().map(|rejected| &rejected.template);
+                let same = in_use
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, kept)| digests.contains(&&kept.template.spec_digest));
+                // Two stored templates can match the same spec if the newer one was applied through `Immediate`. If the
+                // newer one has failed, `OnUpdate` uses the older one.
+                same.min_by_key(|(_, kept)| Some(&kept.status.revision) == failed)
+                    .map(|(position, _)| position)
             }
         };
-        let own = match latched.map(|position| in_use.remove(position)) {
-            Some(kept) if kept.template.spec_digest != release_0_1 => kept,
-            // Release 0.1 created this template. From now on it is identified by the digest of the spec.
-            Some(kept) => {
-                let template = Template { spec_digest: earlier, ..kept.template };
-                StoredTemplate::new(names, template, kept.status.pod_revision)
-            }
-            None => rendered,
-        };
+        let own = latched.map_or(rendered, |position| in_use.remove(position));
         in_use.retain(|kept| !kept.is_same_as(&own) && used.iter().any(|revision| kept.is(revision)));
         in_use.insert(0, own);
         let deadline_s = ensemble.spec.progress_deadline_seconds;
-        let mut wanted = Self::of(in_use, 0, release_0_1, deadline_s);
+        let mut wanted = Self::of(in_use, 0, deadline_s);
         let Some(rejected) = wanted.rejection(&ensemble.status) else { return wanted };
         let good = (1..wanted.in_use.len()).find(|kept| wanted.in_use[*kept].is(&rejected.good_revision));
         match good {
-            Some(good) => Self::of(wanted.in_use, good, wanted.release_0_1, deadline_s),
+            Some(good) => Self::of(wanted.in_use, good, deadline_s),
             None => {
                 wanted.has_no_other = true;
                 wanted
@@ -139,7 +128,7 @@ impl WantedTemplate {
         }
     }
 
-    fn of(in_use: Vec<StoredTemplate>, wanted: usize, release_0_1: String, deadline_s: u32) -> Self {
+    fn of(in_use: Vec<StoredTemplate>, wanted: usize, deadline_s: u32) -> Self {
         let StoredTemplate { status, template } = &in_use[wanted];
         Self {
             pods: template.pods.clone(),
@@ -147,7 +136,6 @@ impl WantedTemplate {
             pod_revision: status.pod_revision.clone().map(Revision),
             rendered: in_use[0].status.revision.clone(),
             in_use,
-            release_0_1,
             has_no_other: false,
             deadline_s,
         }
@@ -158,7 +146,7 @@ impl WantedTemplate {
     pub fn of_spec(ensemble: &Ensemble) -> Self {
         let rendered = StoredTemplate::new(&ensemble.names, Template::try_render(ensemble).unwrap(), None);
         let deadline_s = ensemble.spec.progress_deadline_seconds;
-        Self::of(vec![rendered], 0, release_0_1::mark(ensemble, None), deadline_s)
+        Self::of(vec![rendered], 0, deadline_s)
     }
 
     /// Returns the template of the pods with this revision.
@@ -181,15 +169,14 @@ impl WantedTemplate {
             let uses = ready.clone().filter(|revision| kept.is(&revision.0)).count();
             (uses, [good, of_set].map(|revision| revision.is_some_and(|revision| kept.is(revision))))
         })?;
-        let earlier = Self::of(self.in_use.clone(), position, self.release_0_1.clone(), self.deadline_s);
+        let earlier = Self::of(self.in_use.clone(), position, self.deadline_s);
         Some(Self { has_no_other: self.has_no_other, ..earlier })
     }
 
     /// Returns the record of a failed update to the spec's template. `None` if the update to another template failed,
     /// or if the spec now has a longer progress deadline than the failed update had.
     pub fn rejection<'a>(&self, status: &'a ZkEnsembleStatus) -> Option<&'a RejectedTemplate> {
-        let failed = |template: &str| template == self.rendered || template == self.release_0_1;
-        let rejected = status.rejected.as_ref().filter(|rejected| failed(&rejected.template))?;
+        let rejected = status.rejected.as_ref().filter(|rejected| rejected.template == self.rendered)?;
         let has_more_time = rejected.progress_deadline_seconds.is_some_and(|tried| tried < self.deadline_s);
         (!has_more_time && !self.has_no_other).then_some(rejected)
     }
@@ -199,7 +186,6 @@ impl WantedTemplate {
     pub fn latch(&self, status: &mut ZkEnsembleStatus, pod_revision: Option<Revision>) {
         let pod_revision = pod_revision.map(|revision| revision.0);
         status.rejected = self.rejection(status).cloned().map(|rejected| RejectedTemplate {
-            template: self.rendered.clone(),
             good_revision: pod_revision
                 .clone()
                 .filter(|_| self.mark != self.rendered)
@@ -235,8 +221,8 @@ impl StoredTemplate {
     }
 }
 
-/// Returns the templates in the status, and those in `used` that are missing there: release 0.1 wrote none into the
-/// status, and the last status may not have been written.
+/// Returns the templates in the status, and those in `used` that are missing there, because the last status may not
+/// have been written.
 fn stored_templates(
     ensemble: &Ensemble,
     revisions: &Revisions,

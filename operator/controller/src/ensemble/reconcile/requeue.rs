@@ -83,7 +83,9 @@ pub fn after(
     let in_operation = status.operation.as_ref().is_some_and(|operation| now < operation.deadline.0);
     let kind = status.operation.as_ref().and_then(|operation| OperationKind::from_name(&operation.type_));
     let interval = match decision {
-        Decision::Wait(Reason::Suspended | Reason::Hibernated) => sooner(STUCK),
+        Decision::Wait(Reason::Suspended | Reason::Hibernated | Reason::VersionTooOld { .. }) => {
+            sooner(STUCK)
+        }
         // The members stop serving within a heartbeat. After that, a watch reports the end of the backup.
         Decision::Wait(Reason::SafetyBackupPending) => unchanged.clamp(WHILE_MEMBERS_STOP, IN_OPERATION),
         _ if kind.is_some_and(OperationKind::is_restore) => {

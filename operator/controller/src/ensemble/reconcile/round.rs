@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use zke_api::ZkEnsembleStatus;
-use zke_plan::{Decision, Desired, EnsembleId, Outcomes, Part, Stage, Step, Work, plan};
+use zke_plan::{Decision, Desired, EnsembleId, OperationKind, Outcomes, Part, Stage, Step, Work, plan};
 
 use super::{AFTER_STEP, Ensembles, OBSERVATION_AGE_MAX, Run};
 use crate::certificates::member_certificates::Progress;
@@ -30,7 +30,7 @@ use crate::ensemble::{build, initial_data};
 use crate::error::Error;
 use crate::kubernetes::events::publish;
 use crate::model::ownership::apply;
-use crate::model::update_policy;
+use crate::model::{too_old, update_policy};
 use crate::pod::settings_check::Verdict;
 use crate::pod::{Template, access_settings};
 use crate::runtime::Context;
@@ -134,7 +134,7 @@ impl Run<'_> {
         }
         let applied = match decision {
             Decision::Act(Step::SetReplicas { .. }) => Ok(()),
-            _ if ensemble.spec.suspend => Ok(()),
+            _ if observation.is_frozen(ensemble) => Ok(()),
             Decision::Done => self.clean_up(template, observation).await,
             _ => self.apply_template(template, observation).await,
         };
@@ -289,8 +289,12 @@ impl Run<'_> {
             known.faults.note(&mut observed, begun.duration_since(self.ensembles.memory.started));
             observed
         });
-        let (desired, operation) =
+        let (desired, mut operation) =
             (ensemble.desired(now), status::latched(&ensemble.names, &ensemble.status));
+        // After a full stop, a wake that fails must not start the old version on data that the new one has written.
+        if let Some(asleep) = operation.as_mut().filter(|known| known.kind == OperationKind::Hibernate) {
+            asleep.good.take_if(|_| too_old::ran_last(ensemble));
+        }
         let slots = &self.ensembles.update_slots;
         slots.decide(&ensemble.uid, ensemble.is_updating(now), begun, |has_update_slot| {
             plan(&observed, &Desired { has_update_slot, ..desired }, operation.as_ref())

@@ -9,6 +9,7 @@ mod leftovers;
 mod old_volumes;
 mod restores;
 mod store;
+mod too_old;
 
 use cluster::Cluster;
 use serde_json::{Value, json};

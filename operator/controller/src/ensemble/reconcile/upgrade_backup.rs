@@ -3,6 +3,8 @@
 //! The rest of the round sees a spec with the present image. So repairs continue, and a pod that is created in the
 //! meantime has the old version. The backup has no owner, and no retention deletes it.
 
+use std::iter;
+
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use kube::api::ListParams;
@@ -10,7 +12,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use zke_api::{
     BackupPhase, Destination, NAME_LABEL, PolicyType, SnapshotBefore, ZkBackup, ZkBackupSchedule,
-    ZkBackupSpec, condition,
+    ZkBackupSpec, condition, version,
 };
 use zke_plan::OperationKind;
 
@@ -21,7 +23,7 @@ use crate::kubernetes::apply::post_params;
 use crate::kubernetes::pages;
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::inherit_untracked;
-use crate::model::{image, update_policy};
+use crate::model::{image, too_old, update_policy};
 use crate::text::digest;
 
 /// The length of an outage after which a new version counts as a repair. Elections and restarts are shorter.
@@ -39,7 +41,10 @@ pub async fn hold(client: &Client, ensemble: &mut Ensemble, now: Timestamp) -> R
     let in_use: Vec<_> = in_use.map(|template| template.pods).collect();
     let Some(present) = before_upgrade(ensemble, &in_use) else { return Ok(None) };
     let is_asked = ensemble.restarted_at.is_some() && ensemble.restarted_at != present.restarted_at;
-    let reason = if ensemble.spec.suspend || ensemble.spec.hibernate || ensemble.status.restoring.is_some() {
+    // The plan reports a version that is too old, which no backup would help.
+    let is_paused =
+        ensemble.spec.suspend || ensemble.spec.hibernate || too_old::find(&present, iter::empty()).is_some();
+    let reason = if is_paused || ensemble.status.restoring.is_some() {
         None
     } else if is_down(client, ensemble, now).await? {
         return Ok(None);
@@ -78,7 +83,7 @@ fn before_upgrade(ensemble: &Ensemble, in_use: &[PodTemplateSpec]) -> Option<Ens
     let is_changed = present.version != ensemble.version
         || present.spec.image.digest != ensemble.spec.image.digest
         || present.spec.image.tag != ensemble.spec.image.tag;
-    let is_revert = image::numbers(&ensemble.version) < image::numbers(&present.version)
+    let is_revert = version::numbers(&ensemble.version) < version::numbers(&present.version)
         || in_use.iter().any(|pods| image_of(pods) == Some(ensemble.image()));
     let is_running = status.operation.as_ref().is_some_and(|it| it.type_ == OperationKind::Update.name())
         && in_use.iter().any(|pods| image_of(pods) != image_of(latched));

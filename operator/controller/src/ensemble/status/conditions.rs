@@ -14,6 +14,7 @@ use crate::ensemble::status::members::accepts_clients;
 use crate::ensemble::status::words::describe_operation;
 use crate::ensemble::status::{chart, template_edits};
 use crate::model::ensemble::Ensemble;
+use crate::model::too_old;
 use crate::runtime::failure::OVERDUE;
 use crate::text::shortened;
 
@@ -355,6 +356,7 @@ impl Report<'_> {
     fn explain(&self, reason: &Reason, status: &ZkEnsembleStatus) -> (&'static str, String) {
         let more = match reason {
             Reason::CanaryFailed => status.rejected.as_ref().map(|rejected| rejected.message.clone()),
+            Reason::VersionTooOld { .. } => Some(too_old::advice()),
             Reason::PodRefused => self.observation.refusal.as_ref().map(|(_, why)| shortened(why)),
             Reason::ArchivePending | Reason::ArchiveRefused => {
                 self.observation.restoration.check_message.clone()

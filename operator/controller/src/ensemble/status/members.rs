@@ -76,6 +76,7 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
                 // The end of the log is shown only while there is no majority. The log does not grow then, so this
                 // value does not change the status again and again.
                 log: answer.filter(|answer| view.is_none() && !answer.ready).and_then(log_end),
+                history_conflict: answer.is_some_and(|answer| answer.history_conflict).then_some(true),
                 low_on_space: answer.is_some_and(|answer| answer.low_on_space).then_some(true),
                 message: answer
                     .and_then(|answer| describe_other_ensemble(ensemble, answer))
@@ -85,7 +86,8 @@ pub(super) fn members(ensemble: &Ensemble, observation: &Observation, now: Times
         .collect()
 }
 
-/// Returns a message if the disk belongs to another ensemble. Such a member may be ready, but it serves other data.
+/// Returns a message if the disk belongs to another ensemble.
+// For 0.6.0: such a member is ready, but it serves other data.
 fn describe_other_ensemble(ensemble: &Ensemble, answer: &StatusResponse) -> Option<String> {
     let (ours, found) =
         (ensemble.status.ensemble_id.as_ref()?, answer.ensemble_id.parse::<EnsembleId>().ok()?);

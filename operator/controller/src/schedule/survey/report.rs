@@ -22,7 +22,7 @@ impl State {
             condition(type_, true, reason, message, generation, Time(now))
         };
         match self {
-            Self::Unsupported(failure) | Self::Ended(_, Err(failure)) => {
+            Self::Ended(_, Err(failure)) => {
                 let message = format!("cannot list the backups at the destination: {}", failure.message);
                 let said = holds(UNMANAGED_BACKUPS, &failure.reason, message);
                 condition::set(conditions, Condition { status: "Unknown".to_owned(), ..said });

@@ -91,18 +91,14 @@ async fn backups_of_an_earlier_ensemble_are_reported_before_the_first_verificati
 
 #[tokio::test]
 async fn a_destination_that_cannot_be_listed_is_unknown_and_is_not_tried_again_at_once() {
-    let (mut denied, mut old) = (cluster(), cluster());
-    reconcile(&mut denied).await;
-    end_job(&mut denied, json!({"result": "Failed", "reason": "AccessDenied"}));
-    old["shop"]["status"]["members"] =
-        json!([{"name": "shop-0", "role": "Voter", "state": "InSync", "version": "0.2.0"}]);
-    for (mut cluster, reason) in [(denied, "AccessDenied"), (old, "ImageTooOld")] {
-        for _ in 0..3 {
-            assert_eq!(reconcile(&mut cluster).await, "");
-        }
-        let said = said(&cluster, "UnmanagedBackups");
-        assert!(said.contains(reason) && said.contains("Unknown"), "{said}");
+    let mut cluster = cluster();
+    reconcile(&mut cluster).await;
+    end_job(&mut cluster, json!({"result": "Failed", "reason": "AccessDenied"}));
+    for _ in 0..3 {
+        assert_eq!(reconcile(&mut cluster).await, "");
     }
+    let said = said(&cluster, "UnmanagedBackups");
+    assert!(said.contains("AccessDenied") && said.contains("Unknown"), "{said}");
 }
 
 #[tokio::test]

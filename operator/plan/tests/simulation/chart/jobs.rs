@@ -29,11 +29,11 @@ pub struct Name {
     pub ordinal: u32,
 }
 
-/// The state of one Job. `InUse` is a failure that no majority may ignore.
+/// The state of one Job. `Fatal` is a failure that no majority may ignore: the claim is in use, or its member is isolated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     Absent,
-    InUse,
+    Fatal,
     Pending { is_late: bool },
     Failed,
     Passed(Option<ChartLog>),
@@ -45,6 +45,8 @@ pub struct Jobs {
     all: BTreeMap<Name, (Progress, u64)>,
     /// The pods of deleted Jobs that may still seal these claims.
     orphans: Vec<u32>,
+    /// See [`Mutant::ChecksIgnoreConflicts`](crate::simulation::mutant::Mutant::ChecksIgnoreConflicts).
+    pub ignores_conflicts: bool,
 }
 
 impl Jobs {
@@ -71,8 +73,9 @@ impl Jobs {
             let claim = members.claims.get_mut(&name.ordinal).filter(|claim| !claim.is_away);
             let Some(claim) = claim.filter(|_| !faults || random.one_in(2)) else { continue };
             *since = now;
-            *progress = if claim.runs && name.task != Task::CheckBeside {
-                Progress::InUse
+            let reports_conflict = claim.is_isolated && name.task != Task::Seal && !self.ignores_conflicts;
+            *progress = if reports_conflict || claim.runs && name.task != Task::CheckBeside {
+                Progress::Fatal
             } else if faults && random.one_in(if name.task == Task::CheckBeside { 30 } else { 6 }) {
                 Progress::Failed
             } else {
@@ -89,7 +92,7 @@ impl Jobs {
     /// Returns the Jobs that count as absent: checks that are no longer `wanted`, and old failures.
     pub fn outdated(&self, wanted: &[Name], now: u64) -> Vec<Name> {
         let outdated = self.all.iter().filter(|(name, (progress, since))| {
-            let is_due = matches!(progress, Progress::Failed | Progress::InUse) && now >= since + RETRY_AFTER;
+            let is_due = matches!(progress, Progress::Failed | Progress::Fatal) && now >= since + RETRY_AFTER;
             is_due || name.task != Task::Seal && !wanted.contains(name)
         });
         outdated.map(|(name, _)| *name).collect()
@@ -150,7 +153,7 @@ fn logs(checks: &[Progress], is_wanted: impl Fn(usize) -> bool) -> Vec<(usize, C
 fn combined(jobs: &[Progress]) -> JobState {
     let ranked = jobs.iter().map(|progress| match progress {
         Progress::Absent => (0, JobState::Absent),
-        Progress::InUse => (1, JobState::Failed),
+        Progress::Fatal => (1, JobState::Failed),
         Progress::Pending { .. } => (2, JobState::Running),
         Progress::Failed => (3, JobState::Failed),
         Progress::Passed(_) => (4, JobState::Succeeded),

@@ -16,6 +16,8 @@ pub struct Members {
     /// The pods from ordinal 0 are the voters. Further claims are left over.
     pub replicas: u32,
     pub acknowledged: Entries,
+    /// The member that will return with another history. The others were restored from snapshots.
+    returning: Option<u32>,
     leader: Option<u32>,
     term: u64,
 }
@@ -32,6 +34,8 @@ pub struct OldClaim {
     pub entries: Entries,
     voter_sets: Vec<BTreeSet<MemberId>>,
     is_of_other_ensemble: bool,
+    /// The history conflicts with the leader's, so the member takes no part.
+    pub is_isolated: bool,
     pub is_sealed: bool,
     pub is_marked: bool,
     /// The node of the volume is away, so no process starts on it.
@@ -64,7 +68,32 @@ impl Members {
             let other = claim(vec![u64::MAX], vec![ids(replicas..replicas + 1)]);
             claims.insert(replicas, OldClaim { is_of_other_ensemble: true, ..other });
         }
-        Self { claims, replicas, acknowledged: vec![1; 3], term: 1, ..Self::default() }
+        let returning =
+            (matches!(kind, 5 | 6) && replicas > 1).then(|| random.below(replicas as usize) as u32);
+        let mut members =
+            Self { claims, replicas, acknowledged: vec![1; 3], returning, term: 1, ..Self::default() };
+        if kind == 5 {
+            members.isolate();
+        }
+        members
+    }
+
+    /// Gives the returning member a log with the highest term, which lacks all later writes of the others.
+    fn isolate(&mut self) {
+        if let Some(claim) = self.returning.take().and_then(|ordinal| self.claims.get_mut(&ordinal)) {
+            (claim.entries, claim.is_isolated) = (vec![1, 1, u64::MAX], true);
+        }
+    }
+
+    pub fn has_isolated(&self) -> bool {
+        self.claims.values().any(|claim| claim.is_isolated)
+    }
+
+    /// Gives the isolated member a new disk, with the data of the others. Returns whether there was such a member.
+    pub fn replace_isolated(&mut self) -> bool {
+        let Some(claim) = self.claims.values_mut().find(|claim| claim.is_isolated) else { return false };
+        (claim.entries, claim.is_isolated) = (self.acknowledged.clone(), false);
+        true
     }
 
     /// Starts and ends pods. A process ends some time after its StatefulSet was deleted.
@@ -78,6 +107,12 @@ impl Members {
             let starts = self.set.is_some() && !claim.is_sealed && (!faults || random.one_in(2));
             let ends = !claim.has_pod || claim.is_away || faults && random.one_in(20);
             claim.runs = (claim.runs || starts) && !ends;
+        }
+        // This can happen after the member's check has passed.
+        let meets_leader = self.leader.is_some()
+            && self.returning.is_some_and(|it| self.claims.get(&it).is_some_and(|claim| claim.runs));
+        if faults && meets_leader && random.one_in(10) {
+            self.isolate();
         }
     }
 
@@ -112,7 +147,9 @@ impl Members {
     }
 
     fn voters(&self) -> impl Iterator<Item = (&u32, &OldClaim)> {
-        self.claims.range(..self.replicas).filter(|(_, claim)| !claim.entries.is_empty())
+        self.claims
+            .range(..self.replicas)
+            .filter(|(_, claim)| !claim.entries.is_empty() && !claim.is_isolated)
     }
 
     fn is_majority(&self, voters: usize) -> bool {

@@ -100,6 +100,24 @@ fn the_simulation_detects_every_mutant_of_a_move() {
 }
 
 #[test]
+fn an_isolated_member_keeps_the_chart_running_until_its_disk_is_replaced() {
+    let worlds = (0..200).map(World::with_chart);
+    let worlds =
+        worlds.filter(|world| world.chart.as_ref().is_some_and(|chart| chart.members.has_isolated()));
+    let moved = worlds.map(|mut world| {
+        world.stop_faults();
+        world.apply_chart(true);
+        world.moving().is_check_only = false;
+        let decisions: Vec<_> = (0..PATIENCE).map(|_| round(&mut world)).collect();
+        assert!(decisions.contains(&Decision::Wait(Reason::MoveRefused)), "{decisions:?}");
+        assert!(world.moving().members.set.is_some(), "M3: stopped despite an isolated member");
+        finish(&mut world);
+        assert!(world.is_ready());
+    });
+    assert!(moved.count() > 5);
+}
+
+#[test]
 fn moves_that_have_shown_faults_pass() {
     for seed in [14, 38, 77, 133, 317, 641, 1985] {
         run_with(seed, None);

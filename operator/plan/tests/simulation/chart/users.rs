@@ -122,6 +122,8 @@ impl World {
                 chart.is_check_only = true;
                 self.apply_chart(true);
             }
+            // Only a member that runs can join again.
+            Reason::MoveRefused if chart.members.set.is_some() && chart.members.replace_isolated() => {}
             Reason::MoveRefused if is_current => return false,
             Reason::MoveRefused if chart.is_check_only => chart.is_check_only = false,
             // The claims are marked as moved, but the new ones were lost before the first client.

@@ -50,13 +50,13 @@ pub(super) fn differences(file: &[Server], configuration: &Configuration) -> Opt
     (!found.is_empty()).then(|| found.join("; "))
 }
 
-/// The lines of the configuration with the addresses in the file. `None` if nothing changes. `is_there` says
+/// The servers of the configuration with the addresses in the file. `None` if nothing changes. `is_there` says
 /// whether a server was found at its address in the file.
-pub(crate) fn moved_lines(
+pub(crate) fn moved(
     file: &[Server],
     configuration: &Configuration,
     is_there: impl Fn(&Server) -> bool,
-) -> Option<String> {
+) -> Option<Vec<Server>> {
     let follow = |known: &Server| {
         let server = file.iter().find(|server| server.id == known.id);
         let Some(server) = server.filter(|server| has_moved(server, known) && is_there(server)) else {
@@ -69,7 +69,7 @@ pub(crate) fn moved_lines(
     // Two servers may have exchanged their addresses, and only one of them has been found so far.
     let addresses: BTreeSet<_> = servers.iter().map(|server| &server.peer).collect();
     let is_new = servers.iter().ne(configuration.servers());
-    (is_new && addresses.len() == servers.len()).then(|| lines(&servers))
+    (is_new && addresses.len() == servers.len()).then_some(servers)
 }
 
 pub(crate) fn lines(servers: &[Server]) -> String {
@@ -119,9 +119,10 @@ mod tests {
 
     #[test]
     fn a_server_line_gets_a_new_address_only_if_the_server_was_found_there() {
-        let moved =
+        let changed =
             file(&["server.1=0.0.0.0:1:2", "server.2=x:1:2:observer;4", "server.3=c:1:2", "server.4=d:1:2"]);
-        let there = |ids: &[u64]| moved_lines(&moved, &three(), |server| ids.contains(&server.id.0));
+        let there =
+            |ids: &[u64]| moved(&changed, &three(), |server| ids.contains(&server.id.0)).map(|it| lines(&it));
         assert_eq!(there(&[]), None);
         assert_eq!(there(&[1]), None);
         assert_eq!(
@@ -132,7 +133,7 @@ mod tests {
             )
         );
         let exchanged = file(&["server.1=b:1:2", "server.2=a:1:2"]);
-        assert_eq!(moved_lines(&exchanged, &three(), |server| server.id.0 == 1), None);
-        assert!(moved_lines(&exchanged, &three(), |_| true).is_some());
+        assert_eq!(moved(&exchanged, &three(), |server| server.id.0 == 1), None);
+        assert!(moved(&exchanged, &three(), |_| true).is_some());
     }
 }

@@ -38,22 +38,26 @@ impl<R: AsyncRuntime> PeerClient<R> {
         let question = codec::encode_vote_request(&VoteRequest::<TypeConfig<R>>::new(vote, None));
         stream.outgoing.send(question).await.map_err(|_| peer::closed())?;
         let answer = stream.incoming.recv().await.ok_or_else(peer::closed)?;
-        let Answer { vote: their_vote, outline, reports_disk } =
-            Answer::decode(answer).map_err(io::Error::other)?;
-        self.followers.lock().set_reports_disk(self.target, reports_disk);
-        #[cfg(feature = "fault")]
-        let outline = outline.filter(|_| !is_on("uncompared-history"));
+        let Some(Answer { vote: their_vote, outline }) = Answer::decode(answer).map_err(io::Error::other)?
+        else {
+            self.logged_too_old.call_once(|| {
+                tracing::error!(member = self.node.name, "cannot replicate to a member: {}", peer::TOO_OLD);
+            });
+            return Err(io::Error::other("the member is too old"));
+        };
         let term = vote.leader_id.term;
         // The writes of another leader of this term are not in this log, although a purged entry may have the same id.
         let has_rival = their_vote.committed && their_vote.leader_id.term == term && their_vote != vote;
         #[cfg(feature = "fault")]
         let has_rival = has_rival && !is_on("rival-writes-ignored");
-        let incarnation = outline.as_ref().map(|outline| outline.incarnation);
-        let is_contained = match outline {
-            None => true,
-            Some(outline) if has_rival && outline.has_proposal_of(term) => false,
-            Some(outline) => self.history.contains(term, outline).await?,
-        };
+        #[cfg(feature = "fault")]
+        if is_on("uncompared-history") {
+            self.followers.lock().admit(self.target, term, outline.incarnation);
+            return Ok(());
+        }
+        let incarnation = outline.incarnation;
+        let is_contained =
+            !(has_rival && outline.has_proposal_of(term)) && self.history.contains(term, outline).await?;
         if is_contained {
             self.followers.lock().admit(self.target, term, incarnation);
             return Ok(());

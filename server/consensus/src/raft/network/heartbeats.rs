@@ -21,10 +21,8 @@ use crate::types::TypeConfig;
 use crate::types::codec;
 
 /// The time without an answer after which a heartbeat is repeated. The lease has no gaps if two answers arrive within it.
-/// The repetitions also keep a member of 0.4.0 from requesting votes while its answers wait for a flush.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(LEADER_LEASE_MS * 2 / 5);
-/// The age of an unanswered heartbeat at which its stream is closed, even if earlier ones are still being answered. A member
-/// of 0.4.0 may have to wait for two flushes.
+/// The age of an unanswered heartbeat at which its stream is closed, even if earlier ones are still being answered.
 const AGE_MAX: Duration = RESULT_DEADLINE.saturating_mul(2);
 
 /// The number of unanswered heartbeats at which a read barrier gets no heartbeat of its own. With more, it would save at
@@ -62,10 +60,7 @@ impl<R: AsyncRuntime> PeerClient<R> {
                 }
             }
         };
-        let mut frame = codec::encode_append(&request);
-        if self.followers.lock().reports_disk(self.target) {
-            frame = self.flushes.ensemble().prepend_to(&frame);
-        }
+        let frame = self.flushes.ensemble().prepend_to(&codec::encode_append(&request));
         match heartbeats.exchange(self, frame).await? {
             Ok(matching) => {
                 self.heartbeats = Some(heartbeats);

@@ -19,17 +19,17 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Request;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
-use tonic::{Code, Request};
 use zke_net::dial::{REDIAL_INTERVAL, channel_on, connect_socket};
 use zke_net::resolver::{Answer, Resolver};
 use zke_net::tls::Target;
 
 use super::credentials::PublicFiles;
 use super::location::{self, Location};
+use super::v1::Frame;
 use super::v1::peer_client::PeerClient;
-use super::v1::{Frame, Nothing};
 use super::{FRAME_BYTES_MAX, HELLO, Security, from_status, pump};
 use crate::transport::direct::{self, Direct};
 use crate::transport::peer::{FrameStream, Hello, StreamKind, Transport};
@@ -41,8 +41,6 @@ pub struct GrpcTransport {
     resolver: Arc<Resolver>,
     location: Option<Location>,
     channels: Mutex<HashMap<Route, Arc<KeptChannel>>>,
-    /// The members that were seen to accept streams without HTTP/2, and where.
-    direct: Mutex<HashMap<PeerNode, SocketAddr>>,
 }
 
 /// The destination and purpose of a connection.
@@ -97,13 +95,7 @@ impl GrpcTransport {
 
     /// Creates a transport that tells the other members where this one is.
     pub fn at(location: Option<Location>, security: Security) -> Arc<GrpcTransport> {
-        Arc::new(GrpcTransport {
-            security,
-            location,
-            resolver: Arc::default(),
-            channels: Mutex::default(),
-            direct: Mutex::default(),
-        })
+        Arc::new(GrpcTransport { security, location, resolver: Arc::default(), channels: Mutex::default() })
     }
 
     pub fn resolver(&self) -> Arc<Resolver> {
@@ -217,16 +209,11 @@ impl GrpcTransport {
         hello: &Hello,
         turn: &Semaphore,
     ) -> io::Result<Answer<FrameStream>> {
-        let route = |lane| Route { to: to.clone(), socket, lane };
-        if direct::is_direct(hello.kind) && self.accepts_frames(&route(Lane::Control)).await? {
-            let opened = self.open_direct(to, socket, hello, turn).await;
-            if !is_answer(&opened) {
-                // The member may have restarted with an earlier release.
-                self.direct.lock().remove(to);
-            }
-            return opened.map(Answer::Proven);
+        if direct::is_direct(hello.kind) {
+            return self.open_direct(to, socket, hello, turn).await.map(Answer::Proven);
         }
-        self.call(&route(Lane::of(hello.kind)), |kept| self.open_on(kept, to, hello)).await
+        let route = Route { to: to.clone(), socket, lane: Lane::of(hello.kind) };
+        self.call(&route, |kept| self.open_on(kept, to, hello)).await
     }
 
     async fn open_on(
@@ -258,25 +245,6 @@ impl GrpcTransport {
             None if location::differs(&metadata, to) => Answer::Doubtful(near),
             None => Answer::Plausible(near),
         })
-    }
-
-    /// Whether the other member accepts streams without HTTP/2.
-    async fn accepts_frames(&self, route: &Route) -> io::Result<bool> {
-        if self.direct.lock().get(&route.to) == Some(&route.socket) {
-            return Ok(true);
-        }
-        let ask = |kept: Arc<KeptChannel>| async move {
-            match PeerClient::new(kept.channel.clone()).accepts_frames(Nothing {}).await {
-                Ok(_) => Ok(true),
-                Err(status) if status.code() == Code::Unimplemented => Ok(false),
-                Err(status) => Err(from_status(status)),
-            }
-        };
-        let accepts = self.call(route, ask).await?;
-        if accepts {
-            self.direct.lock().insert(route.to.clone(), route.socket);
-        }
-        Ok(accepts)
     }
 
     /// Opens a stream on a connection of its own.
@@ -372,59 +340,5 @@ impl Transport for SharedTransport {
 
     fn learn(&self, address: &str, source: SocketAddr) {
         self.0.resolver.learn(address, source);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use futures::stream::BoxStream;
-    use tokio::net::TcpListener;
-    use tonic::transport::Server;
-    use tonic::{Response, Status, Streaming};
-    use zke_net::incoming::plain_incoming;
-    use zke_tree::{EnsembleId, MemberId};
-
-    use super::*;
-    use crate::transport::grpc::v1::peer_server::{Peer, PeerServer};
-
-    /// A member of an earlier release. It returns each frame.
-    struct OldReleasePeer;
-
-    #[tonic::async_trait]
-    impl Peer for OldReleasePeer {
-        type OpenStream = BoxStream<'static, Result<Frame, Status>>;
-
-        async fn open(
-            &self,
-            request: Request<Streaming<Frame>>,
-        ) -> Result<Response<Self::OpenStream>, Status> {
-            Ok(Response::new(request.into_inner().boxed()))
-        }
-
-        async fn accepts_frames(&self, _: Request<Nothing>) -> Result<Response<Nothing>, Status> {
-            Err(Status::unimplemented("as for each call that a server does not know"))
-        }
-    }
-
-    #[tokio::test]
-    async fn members_of_an_earlier_release_get_their_streams_over_grpc() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let incoming = ReceiverStream::new(plain_incoming(listener, None));
-        let server = Server::builder().add_service(PeerServer::new(OldReleasePeer));
-        tokio::spawn(server.serve_with_incoming(incoming));
-        let transport = SharedTransport(GrpcTransport::new(Security::Plain));
-        let hello = Hello {
-            kind: StreamKind::Append,
-            ensemble: Some(EnsembleId([7; 16])),
-            from: MemberId(1),
-            from_name: "server.1".to_owned(),
-            from_incarnation: 1,
-            newest_apply_level: 1,
-            to: Some(MemberId(2)),
-        };
-        let stream = transport.open(PeerNode { name: "server.2".to_owned(), address }, hello).await.unwrap();
-        assert_eq!(stream.call(Bytes::from_static(b"frame")).await.unwrap(), "frame");
     }
 }

@@ -3,9 +3,9 @@
 use std::fmt::{self, Write as _};
 
 use zke_tree::Configuration;
+use zke_zookeeper_files::FOLDER;
 
 use crate::config::{Config, Ensemble, Listen, Role};
-use crate::existing_data::old_data::FOLDER;
 use crate::monitoring::view::ServerView;
 
 /// Returns the text of `conf`. `configuration` is what clients read in `/zookeeper/config`, if the ensemble has written

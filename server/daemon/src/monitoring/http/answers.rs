@@ -13,9 +13,9 @@ use zke_consensus::{MemberStatus, PeerNode, Role as RaftRole, Serving};
 use zke_front::telemetry::digest_log::DigestLog;
 use zke_front::telemetry::stats::Stats;
 use zke_tree::{Configuration, MemberId};
+use zke_zookeeper_files::FOLDER;
 
 use crate::config::{Config, Ensemble, Listen, Role, Server};
-use crate::existing_data::old_data::FOLDER;
 use crate::monitoring::figures::{self, ByNamespace, Figure, QUANTILES, Value as Figured};
 use crate::monitoring::four_letter;
 use crate::monitoring::view::lists::{Listing, Sessions, WatchSummary};

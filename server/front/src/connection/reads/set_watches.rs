@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use zke_tree::{Missed, NewWatches, State};
-use zke_wire::{Response, Zxid, encode_event};
+use zke_wire::{ErrorCode, Response, Zxid, encode_event};
 
 use super::{ReadContext, ReadOutcome};
 use crate::requests::SetWatches;
@@ -21,8 +21,12 @@ pub(super) fn answer(
     out: &mut BytesMut,
 ) -> ReadOutcome {
     let connection = context.connection;
+    // Clients take their last zxid from each reply, and name it in their next attempt. A newer zxid would hide the missed
+    // events of a refused request, and of later requests if the connection ends before them.
+    let zxid = rest.relative_zxid.min(state.last_zxid());
     let mut reserved = rest.reserved.unwrap_or_else(|| NewWatches::of(rest.paths()));
     if rest.reserved.is_none() && !context.watches.lock().reserve(connection, reserved) {
+        Response::Error(ErrorCode::ThrottledOp).encode(xid, zxid, out);
         return ReadOutcome::WatchesLost;
     }
     let some = rest.take(WATCHES_AT_A_TIME);
@@ -44,8 +48,6 @@ pub(super) fn answer(
     if !rest.is_empty() {
         return ReadOutcome::Part(events);
     }
-    // Clients send many watches in several requests, and take their last zxid from each reply. If the connection ends
-    // between two of them, a newer zxid would hide the missed events of the later requests from the next attempt.
-    Response::Empty.encode(xid, relative_zxid.min(state.last_zxid()), out);
+    Response::Empty.encode(xid, zxid, out);
     ReadOutcome::Whole(events + 1)
 }

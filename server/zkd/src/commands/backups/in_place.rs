@@ -14,8 +14,10 @@ use super::restore::because;
 use crate::commands::disk::directories::{Directories, StoppedServer, member_name};
 use crate::commands::report::{Outcome, Report, storage};
 use crate::commands::{ReportTo, now_ms};
-use zkd::existing_data::stopped_member::{InspectError, checked_end};
 use zkd::membership::random_ensemble_id;
+use zkd::volume::replay::{InspectError, checked_end};
+use zkd::volume::survey::Volume;
+use zkd::volume::verdict::{Data, State};
 
 #[derive(Debug, Clone, Args)]
 pub struct InPlace {
@@ -83,12 +85,24 @@ impl InPlace {
 fn member_data(directories: &Directories) -> Result<Option<MemberData>, InspectError> {
     let disk = ReadOnlyDisk::beside_server(&directories.data)?;
     let log_disk = ReadOnlyDisk::beside_server(directories.log.as_ref().unwrap_or(&directories.data))?;
-    let has_data =
-        |it: &Identity| matches!(it.state, DiskState::Joining | DiskState::Member | DiskState::Recovering);
-    let Some(identity) = Identity::load(&disk)?.filter(has_data) else { return Ok(None) };
+    let data = match Volume::of(&directories.data, &disk).state() {
+        State::Own(data) | State::HandingBack(data) | State::Overtaken(data) | State::Unknown(data, _) => {
+            data
+        }
+        State::Swapping | State::Sealed(_) => return Ok(None),
+    };
+    let history_conflict = matches!(data, Data::Isolated(_));
+    let identity = match data {
+        Data::Member(identity) | Data::Isolated(identity) | Data::Recovering(identity) => identity,
+        Data::Unreadable(error) => return Err(error.into()),
+        Data::Blank | Data::Retired(_) | Data::Diverged(_) | Data::Restoring | Data::Converting(_) => {
+            return Ok(None);
+        }
+    };
     Ok(checked_end(&disk, &log_disk, &identity)?.map(|end| MemberData {
         ensemble_id: identity.ensemble.unwrap_or_default().to_string(),
         is_prepared: identity.state == DiskState::Recovering,
+        history_conflict,
         term: end.last.term,
         index: end.last.index,
         ..MemberData::default()

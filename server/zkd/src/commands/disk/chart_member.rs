@@ -7,10 +7,9 @@ use std::str::FromStr;
 use clap::Args;
 use zke_admin::insight::{InsightQuery, Summary};
 use zke_admin::v1::InspectRequest;
-use zke_consensus::{DataOwner, Swap, volume_bytes_min};
-use zke_net::causes::chain;
+use zke_consensus::volume_bytes_min;
 use zke_report::MemberData;
-use zke_storage::{DiskState, Identity, ReadOnlyDisk, StorageError};
+use zke_storage::{Identity, ReadOnlyDisk, StorageError};
 use zke_tree::{MemberId, State};
 
 use crate::commands::ReportTo;
@@ -18,9 +17,14 @@ use crate::commands::backups::verify::expect_memory;
 use crate::commands::member::{STATUS_DEADLINE, open_socket, runtime, status, within};
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
 use zkd::config::ADMIN_SOCKET;
-use zkd::existing_data::chart_volume::CHART_FOLDER;
-use zkd::existing_data::seal;
-use zkd::existing_data::stopped_member::{InspectError, checked_end, replayed};
+use zkd::volume::prepare::seal;
+use zkd::volume::replay::{InspectError, checked_end, replayed};
+use zkd::volume::survey::{CHART_FOLDER, Volume};
+use zkd::volume::verdict::{self, Data};
+
+/// The log of such a member can seem to be the newest, although it lacks the writes of the ensemble that serves.
+const CONFLICT: &str = "the history of this member conflicts with that of the others: save its writes and replace its \
+    disk as docs/tasks/lost-writes.md says, and then move";
 
 /// The directories of a member, from the argument `VOLUME[,LOGVOLUME]`.
 #[derive(Debug, Clone)]
@@ -41,7 +45,7 @@ pub struct Seal {
 impl Seal {
     pub(crate) fn run(&self) -> Outcome<Report> {
         expect_volume(&self.chart)?;
-        seal::seal(&self.chart, rand::random::<u64>().max(1)).map_err(|error| storage(&error))?;
+        seal(&self.chart, rand::random::<u64>().max(1)).map_err(|error| storage(&error))?;
         Ok(Report::succeeded(format!("no member of the chart starts on {} any more", self.chart.display())))
     }
 }
@@ -95,36 +99,46 @@ impl ChartMember {
         Ok((ReadOnlyDisk::open(&self.data_dir)?, ReadOnlyDisk::open(&self.log_dir)?))
     }
 
-    /// Returns `None` for a volume that belongs to no ensemble. Fails if an unfinished operation has other data in store.
+    /// Returns `None` for a volume that belongs to no ensemble. Fails if other data may be newer.
     fn identity(&self) -> Outcome<Option<Identity>> {
         self.data_dir.parent().into_iter().try_for_each(expect_volume)?;
         if matches!(self.data_dir.try_exists(), Ok(false)) {
             return Ok(None);
         }
         let disk = ReadOnlyDisk::beside_server(&self.data_dir).map_err(|error| storage(&error))?;
-        let identity = seal::identity(&self.data_dir, &disk).map_err(|error| storage(&error))?;
-        let owner = Swap::owner(&disk, identity.as_ref().is_some_and(|it| it.ensemble.is_some()))
-            .map_err(|error| Failure::new(Reason::IoFailed, chain(&error)))?;
-        let refusal = match (owner, identity.as_ref().map(|it| it.state)) {
-            (DataOwner::Swapping, _) => {
-                "the swap has not finished on this volume: wait until zke status shows that all members serve"
+        let refuse = |why: &str| Err(Failure::new(Reason::InvalidRequest, why));
+        let data = match Volume::of(&self.data_dir, &disk).state() {
+            verdict::State::Own(data) | verdict::State::Sealed(data) => data,
+            verdict::State::Swapping => {
+                return refuse(
+                    "the swap has not finished on this volume: wait until zke status shows that all members serve",
+                );
             }
-            (DataOwner::ZooKeeper, _) => {
-                "this volume was handed back to ZooKeeper, or ZooKeeper has run on it again: start \
-                 ZooKeeper, swap again to zkd, and then move to the operator"
+            verdict::State::HandingBack(_) | verdict::State::Overtaken(_) => {
+                return refuse(
+                    "this volume was handed back to ZooKeeper, or ZooKeeper has run on it again: start \
+                     ZooKeeper, swap again to zkd, and then move to the operator",
+                );
             }
-            (_, Some(DiskState::Restoring | DiskState::Recovering | DiskState::Converting)) => {
-                "a restore or a recovery has not finished on this volume: start the members of the chart, and then move"
-            }
-            (_, Some(DiskState::Joining | DiskState::Member)) => return Ok(identity),
-            _ => return Ok(None),
+            verdict::State::Unknown(_, why) => return Err(Failure::new(Reason::IoFailed, why)),
         };
-        Err(Failure::new(Reason::InvalidRequest, refusal))
+        match data {
+            Data::Member(identity) => Ok(Some(identity)),
+            Data::Blank | Data::Retired(_) | Data::Diverged(_) => Ok(None),
+            Data::Isolated(_) => refuse(CONFLICT),
+            Data::Restoring | Data::Recovering(_) | Data::Converting(_) => refuse(
+                "a restore or a recovery has not finished on this volume: start the members of the chart, and then move",
+            ),
+            Data::Unreadable(error) => Err(storage(&error)),
+        }
     }
 
     async fn ask(&self, memory_limit: Option<u64>) -> Outcome<Report> {
         let mut member = open_socket(&self.data_dir.join(ADMIN_SOCKET)).await?;
         let status = status(&mut member).await?;
+        if status.history_conflict {
+            return Err(Failure::new(Reason::InvalidRequest, CONFLICT));
+        }
         let question = InspectRequest { question: InsightQuery::Summary.word().to_owned() };
         let answer =
             within(STATUS_DEADLINE, "its summary", member.inspect(question)).await?.into_inner().answer;

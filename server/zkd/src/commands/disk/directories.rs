@@ -3,7 +3,7 @@
 //! As root, a command leaves its files to the server's user, and follows no link of that user: see [`owner`] and [`links`].
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -12,17 +12,13 @@ use zke_net::causes::chain;
 use zke_storage::disk::links;
 use zke_storage::disk::owner::{self, Owner};
 use zke_storage::{ReadOnlyDisk, RealDisk, StorageError};
-use zke_zookeeper_files::{FENCE, FOLDER};
+use zke_zookeeper_files::{FENCE, FOLDER, read_myid};
 
 use super::target_directory::{contains, expect_empty, is_same};
 use crate::commands::report::{Failure, Outcome, Reason, storage};
-use zkd::config::{self, properties};
-use zkd::existing_data::stopped_member::InspectError;
-use zkd::files::text_file::BYTE_ORDER_MARK;
+use zkd::config;
 use zkd::membership::ALONE_NAME;
-
-/// More than the first line of a valid `myid`.
-const MYID_BYTES_MAX: u64 = 256;
+use zkd::volume::replay::InspectError;
 
 /// The options that name a server with data.
 #[derive(Debug, Clone, Args)]
@@ -139,19 +135,15 @@ impl Directories {
         if !self.has_servers {
             return Ok(None);
         }
-        let (path, mut text) = (self.data.join("myid"), String::new());
-        match links::open_file(&path).and_then(|file| file.take(MYID_BYTES_MAX).read_to_string(&mut text)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read.map_err(|error| Failure::io(format_args!("read {}", path.display()), &error))?,
-        };
-        let line =
-            properties::lines(text.trim_start_matches(BYTE_ORDER_MARK).trim()).next().unwrap_or_default();
-        line.trim().parse().map(Some).map_err(|_| {
-            let message = format!(
-                "{} has no number: write the N of this server's server.N line into it",
-                path.display()
-            );
-            Failure::new(Reason::InvalidRequest, message)
+        let path = self.data.join("myid");
+        read_myid(&self.data).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => {
+                let path = path.display();
+                let message =
+                    format!("{path} has no number: write the N of this server's server.N line into it");
+                Failure::new(Reason::InvalidRequest, message)
+            }
+            _ => Failure::io(format_args!("read {}", path.display()), &error),
         })
     }
 

@@ -11,14 +11,15 @@ use clap::Args;
 use zke_consensus::NotServing;
 use zke_storage::log::{LogInspection, SegmentFacts};
 use zke_storage::{
-    Disk, Entry, HistoryNote, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore,
-    StorageError,
+    Disk, Entry, Identity, LogId, Payload, ReadOnlyDisk, SnapshotFingerprint, SnapshotStore, StorageError,
 };
 use zke_tree::{Command, FollowStep, Proposal, WriteOp};
 
 use super::directories::Directories;
 use crate::commands::report::Outcome;
-use zkd::existing_data::stopped_member::{InspectError, read_snapshot};
+use zkd::volume::replay::{InspectError, read_snapshot};
+use zkd::volume::survey::Volume;
+use zkd::volume::verdict::{Data, State};
 
 /// Entries are read from the files in pieces of this size.
 const ENTRIES_BYTES: usize = 4 << 20;
@@ -50,7 +51,8 @@ impl Inspect {
     /// The first [`InspectError`]. Everything before the error is still printed.
     pub(crate) fn run(&self, directories: &Directories, out: &mut impl Write) -> Result<(), InspectError> {
         let disk = ReadOnlyDisk::open(&directories.data)?;
-        let Some(identity) = Identity::load(&disk)? else {
+        let volume = Volume::of(&directories.data, &disk);
+        let Some(identity) = volume.identity()? else {
             let names = disk.list()?;
             if names.iter().any(|name| name.starts_with("log-") || name.starts_with("snapshot-")) {
                 return Err(StorageError::Missing { file: "identity".to_owned() }.into());
@@ -61,9 +63,7 @@ impl Inspect {
             )?);
         };
         print_identity(out, &identity)?;
-        if HistoryNote::load(&disk, identity.member)?.conflicts {
-            writeln!(out, "{}", NotServing::HistoryConflict)?;
-        }
+        print_state(out, &volume.state())?;
         let newest = print_snapshots(out, &disk)?;
         print_others(out, &disk)?;
         let log_disk = match &directories.log {
@@ -93,6 +93,22 @@ fn print_identity(out: &mut impl Write, identity: &Identity) -> io::Result<()> {
     let Identity { ensemble, member, incarnation, state } = identity;
     let ensemble = ensemble.map_or_else(|| "none".to_owned(), |ensemble| ensemble.to_string());
     writeln!(out, "identity: member {member}, ensemble {ensemble}, {state:?}, incarnation {incarnation}")
+}
+
+/// Prints what the identity does not show.
+fn print_state(out: &mut impl Write, state: &State) -> io::Result<()> {
+    let (data, finding) = match state {
+        State::Own(data) => (data, None),
+        State::Swapping => return writeln!(out, "swap: no ensemble has the data of ZooKeeper yet"),
+        State::HandingBack(data) => {
+            (data, Some("swap: a hand-back to ZooKeeper has begun or finished".to_owned()))
+        }
+        State::Overtaken(data) => (data, Some("swap: ZooKeeper has newer writes".to_owned())),
+        State::Sealed(data) => (data, Some("sealed: the operator may have newer writes".to_owned())),
+        State::Unknown(data, why) => (data, Some(format!("swap: {why}"))),
+    };
+    let conflict = matches!(data, Data::Isolated(_)).then(|| NotServing::HistoryConflict.to_string());
+    finding.into_iter().chain(conflict).try_for_each(|line| writeln!(out, "{line}"))
 }
 
 /// Reads each snapshot to its end, and returns the last entry of the newest.

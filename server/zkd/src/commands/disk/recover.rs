@@ -4,13 +4,14 @@
 
 use clap::Args;
 use zke_report::RESTART_ADVICE;
-use zke_storage::{DiskState, Identity};
 
 use super::directories::StoppedServer;
 use crate::commands::ReportTo;
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
-use zkd::existing_data::stopped_member::replayed;
 use zkd::membership::random_ensemble_id;
+use zkd::volume::replay::replayed;
+use zkd::volume::survey::Volume;
+use zkd::volume::verdict::{Data, State};
 
 #[derive(Debug, Clone, Args)]
 pub struct Recover {
@@ -28,16 +29,28 @@ impl Recover {
         let directories = self.server.directories()?;
         let (disk, log_disk) = directories.lock()?;
         let dir = directories.data.display();
-        let identity = match Identity::load(&disk).map_err(|error| storage(&error))? {
-            Some(identity @ Identity { state: DiskState::Joining | DiskState::Member, .. }) => identity,
-            Some(Identity { state: DiskState::Recovering, .. }) => {
+        let no_member = || {
+            let message = format!("{dir} does not contain the data of a member: use another server");
+            Err(Failure::new(Reason::NotFound, message))
+        };
+        let data = match Volume::of(&directories.data, &disk).state() {
+            // The verdict of the next start still protects the files of ZooKeeper.
+            State::Own(data)
+            | State::HandingBack(data)
+            | State::Overtaken(data)
+            | State::Unknown(data, _) => data,
+            State::Swapping | State::Sealed(_) => return no_member(),
+        };
+        let identity = match data {
+            Data::Member(identity) | Data::Isolated(identity) => identity,
+            Data::Recovering(_) => {
                 return Ok(Report::succeeded(format!(
                     "{dir} is prepared for a recovery already. {NEXT}. {RESTART_ADVICE}"
                 )));
             }
-            _ => {
-                let message = format!("{dir} does not contain the data of a member: use another server");
-                return Err(Failure::new(Reason::NotFound, message));
+            Data::Unreadable(error) => return Err(storage(&error)),
+            Data::Blank | Data::Retired(_) | Data::Diverged(_) | Data::Restoring | Data::Converting(_) => {
+                return no_member();
             }
         };
         let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| {
@@ -66,5 +79,4 @@ impl Recover {
 }
 
 const NEXT: &str = "Start this server, and wait until it logs \"waiting for clients\". Only then start the others, with \
-    new directories that contain only myid: a majority of empty servers could otherwise begin an empty ensemble. Keep \
-    their old directories until you have checked the data";
+    new directories that contain only myid. Keep their old directories until you have checked the data";

@@ -17,8 +17,8 @@ use zke_net::local_socket;
 use zke_storage::disk::links;
 
 use zkd::config::Arguments;
-use zkd::existing_data::neighbours::SRVR_BYTES_MAX;
 use zkd::sockets;
+use zkd::zookeeper::neighbours::SRVR_BYTES_MAX;
 
 /// Time limit for the connection, and again for the answer. Docker waits 30 s for a health check by default.
 const LIMIT: Duration = Duration::from_secs(10);

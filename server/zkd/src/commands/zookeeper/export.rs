@@ -6,17 +6,20 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zke_storage::{DiskState, Identity};
+use zke_storage::{DiskState, Identity, LogId};
 use zke_tree::{LogIndex, State};
 use zke_wire::Zxid;
 use zke_zookeeper_files::{Directory, write_directory};
 
+use super::majority::CONSENT;
 use crate::commands::ReportTo;
 use crate::commands::disk::directories::{Directories, StoppedServer, owner_advice};
 use crate::commands::disk::target_directory::expect_empty;
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
-use zkd::existing_data::export::{self, Losses};
-use zkd::existing_data::stopped_member::{InspectError, replayed};
+use zkd::volume::replay::{InspectError, checked_end, replayed};
+use zkd::volume::survey::Volume;
+use zkd::volume::verdict::{self, Data};
+use zkd::zookeeper::export::{self, Losses};
 
 #[derive(Debug, Clone, Args)]
 pub struct Export {
@@ -25,6 +28,10 @@ pub struct Export {
     /// Write a dataDir of ZooKeeper to this empty directory. With sudo, the files get the owner of that directory
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
+    /// Export one of several servers, although it may lack acknowledged writes. Without this flag, the command shows how
+    /// far the data of such a server goes
+    #[arg(long)]
+    accept_missing_writes: bool,
     #[command(flatten)]
     pub(crate) report: ReportTo,
 }
@@ -34,7 +41,7 @@ impl Export {
         let directories = self.server.directories()?;
         let sources: Vec<_> = directories.paths().collect();
         expect_empty(&self.to, &sources, &[], "Keep it, and name a new directory with --to")?;
-        let state = Self::state(&directories)?;
+        let state = self.state(&directories)?;
         // Use a zxid above the last one that clients have seen. After a reconnect, ZooKeeper notifies clients only of
         // later changes, and they must learn that the ephemeral nodes of other sessions were deleted.
         let zxid = Zxid(state.last_zxid().0 + 1);
@@ -61,21 +68,15 @@ impl Export {
     }
 
     /// Returns the state that the server would have after its next start.
-    fn state(directories: &Directories) -> Outcome<State> {
+    fn state(&self, directories: &Directories) -> Outcome<State> {
         let (disk, log_disk) = directories.read().map_err(|error| storage(&error))?;
-        let identity = Identity::load(&disk).map_err(|error| storage(&error))?;
-        let identity = identity.filter(Identity::has_log).ok_or_else(|| {
-            let message = format!("{} does not contain the data of a server", directories.data.display());
-            Failure::new(Reason::NotFound, message)
-        })?;
-        expect_exportable(&directories.data, identity.state)?;
-        let state = replayed(&disk, &log_disk, &identity).map_err(|flaw| {
-            match (directories.without_log(&flaw, "--log-dir"), flaw) {
-                (Some(message), _) => Failure::new(Reason::NotFound, message),
-                (None, InspectError::Storage(error)) => storage(&error),
-                (None, flaw) => Failure::new(Reason::Corrupt, flaw.to_string()),
-            }
-        })?;
+        let identity = exportable(&directories.data, Volume::of(&directories.data, &disk).state())?;
+        let unreadable = |flaw| match (directories.without_log(&flaw, "--log-dir"), flaw) {
+            (Some(message), _) => Failure::new(Reason::NotFound, message),
+            (None, InspectError::Storage(error)) => storage(&error),
+            (None, flaw) => Failure::new(Reason::Corrupt, flaw.to_string()),
+        };
+        let state = replayed(&disk, &log_disk, &identity).map_err(unreadable)?;
         // A disk keeps the state `Joining` after it has caught up, so that state alone is no reason to refuse it.
         if identity.state == DiskState::Joining && state.applied().0 == LogIndex(0) {
             let message = format!(
@@ -84,35 +85,65 @@ impl Export {
             );
             return Err(Failure::new(Reason::NotFound, message));
         }
+        if !self.accept_missing_writes
+            && let Some(end) = checked_end(&disk, &log_disk, &identity).map_err(unreadable)?
+            && end.voter_sets.iter().flatten().any(|voter| *voter != identity.member)
+        {
+            let (dir, zxid, LogId { term, index }) =
+                (directories.data.display(), state.last_zxid(), end.last);
+            let message = format!(
+                "{dir} has the data up to zxid {zxid} (term {term}, index {index}), but the other servers may have \
+                 acknowledged later writes. Stop all servers, and run this command on a majority of them. Choose the \
+                 highest term, then the highest index, and add {CONSENT} there"
+            );
+            return Err(Failure::new(Reason::InvalidRequest, message));
+        }
         Ok(state)
     }
 }
 
 /// Refuses a disk whose snapshots and log are not the data of its ensemble. Warns if they may be old.
-fn expect_exportable(data_dir: &Path, state: DiskState) -> Outcome<()> {
+fn exportable(data_dir: &Path, state: verdict::State) -> Outcome<Identity> {
+    use verdict::State::{HandingBack, Overtaken, Own, Sealed, Swapping, Unknown};
+
     let dir = data_dir.display();
-    match state {
-        DiskState::Diverged => {
-            let message =
-                format!("the data in {dir} differs from the majority's: use the directory of another server");
-            Err(Failure::new(Reason::Corrupt, message))
+    let refuse = |reason, why: &str| Err(Failure::new(reason, format!("{dir} {why}")));
+    let data = match state {
+        // An export is the way to save the writes of zkd from such a volume.
+        Own(data) | HandingBack(data) | Overtaken(data) | Unknown(data, _) => data,
+        Swapping => Data::Blank,
+        Sealed(_) => {
+            return refuse(
+                Reason::NotFound,
+                "is sealed, and lacks later writes: export a member of the operator",
+            );
         }
-        DiskState::Restoring => {
-            let message = format!("{dir} contains an unfinished restore: start its server once to finish it");
-            Err(Failure::new(Reason::NotFound, message))
-        }
-        // A removed member's disk is accepted, because it may be the only one left.
-        DiskState::Retired | DiskState::Renewing => {
+    };
+    match data {
+        Data::Member(identity) | Data::Recovering(identity) | Data::Converting(identity) => Ok(identity),
+        // These disks are accepted, because each may be the only one with its data.
+        Data::Retired(identity) => {
             eprintln!(
                 "warning: {dir} was removed from its ensemble and lacks all later writes: use the directory of the \
                  last leader if you have it"
             );
-            Ok(())
+            Ok(identity)
         }
-        DiskState::Blank
-        | DiskState::Joining
-        | DiskState::Member
-        | DiskState::Recovering
-        | DiskState::Converting => Ok(()),
+        Data::Isolated(identity) => {
+            eprintln!(
+                "warning: the history in {dir} conflicts with that of its ensemble, and lacks all later writes: see \
+                 docs/tasks/lost-writes.md"
+            );
+            Ok(identity)
+        }
+        Data::Blank => refuse(Reason::NotFound, "does not contain the data of a server"),
+        Data::Diverged(_) => refuse(
+            Reason::Corrupt,
+            "has data that differs from the majority's: use the directory of another server",
+        ),
+        Data::Restoring => {
+            refuse(Reason::NotFound, "contains an unfinished restore: start its server once to finish it")
+        }
+        Data::Unreadable(error) => Err(storage(&error)),
     }
 }

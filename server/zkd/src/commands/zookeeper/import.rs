@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write as _};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -14,18 +15,20 @@ use zke_storage::disk::replace_file;
 use zke_storage::{ArchiveHeader, ArchiveWriter, LogId};
 use zke_tree::{EnsembleId, MemberId, State};
 use zke_wire::Zxid;
-use zke_zookeeper_files::{Position, Progress, Restored};
+use zke_zookeeper_files::{Directory, Position, Progress, Restored, read_myid};
 
 use super::import_source::{Files, Source};
+use super::majority::{OldEnsemble, shortfall};
 use crate::commands::ReportTo;
 use crate::commands::backups::restore::because;
 use crate::commands::blank_member::{ArchiveParams, BlankMember, Chunks};
 use crate::commands::disk::chart_member::ChartMember;
 use crate::commands::disk::directories::{Directories, member_name};
+use crate::commands::disk::target_directory::is_same;
 use crate::commands::report::{Failure, Outcome, Reason, Report, storage};
 use zkd::config::LOG_SEGMENT_BYTES;
-use zkd::existing_data::import::{Converted, convert};
 use zkd::membership::random_ensemble_id;
+use zkd::zookeeper::import::{Converted, convert, servers};
 
 /// Bytes that are encoded before they are sent.
 const STEP_BYTES: usize = 256 << 10;
@@ -64,6 +67,12 @@ pub struct Import {
     /// with this transaction
     #[arg(long, value_name = "ZXID", require_equals = true, value_parser = parse_zxid)]
     accept_loss: Option<Option<Zxid>>,
+    /// The number of ZooKeeper's voters, if its files do not list them, as with ZooKeeper 3.4
+    #[arg(long, value_name = "N", conflicts_with = "ensemble_id")]
+    voters: Option<NonZeroUsize>,
+    /// Import the directories of less than a majority of the voters, although they may lack acknowledged writes
+    #[arg(long, conflicts_with = "ensemble_id")]
+    accept_missing_writes: bool,
     #[command(flatten)]
     member: BlankMember,
     #[command(flatten)]
@@ -117,6 +126,10 @@ impl Import {
         let directories: Vec<Files> = self.from.iter().map(Source::open).collect::<Outcome<_>>()?;
         let newest = newest(&directories)?;
         let (state, summary) = read(newest, OnLoss::of(self.accept_loss))?;
+        // The operator has counted the servers itself.
+        if target.is_some() && !self.accept_missing_writes {
+            self.expect_majority(&directories, &summary)?;
+        }
         // Another server may have accepted a later epoch than the one with the newest data.
         let accepted = directories.iter().map(Files::accepted_epoch).max().unwrap_or_default();
         let epoch_above = u64::try_from(accepted).unwrap_or_default().max(self.member.epoch_above);
@@ -129,6 +142,29 @@ impl Import {
             None => self.fill_member(state, epoch_above)?,
         };
         Ok(Report::succeeded(format!("{summary} of {} {place}", newest.path().display())))
+    }
+
+    /// A single snapshot needs no consent: it is a backup, and does not stand for a server.
+    fn expect_majority(&self, sources: &[Files], newest: &Summary) -> Outcome<()> {
+        let mut directories: Vec<&Directory> = Vec::new();
+        for source in sources {
+            if let Files::Directory(directory) = source
+                && directories.iter().all(|other| !is_same(other.folder(), directory.folder()))
+            {
+                directories.push(directory);
+            }
+        }
+        // An export of zkd on which no ensemble has run is complete.
+        if directories.iter().all(|directory| directory.has_voted().is_none()) {
+            return Ok(());
+        }
+        let myid = |directory: &&Directory| read_myid(directory.folder().parent()?).ok()?;
+        let ids: Vec<_> = directories.iter().map(myid).collect();
+        let has_voted = directories.iter().any(|directory| directory.has_voted() == Some(true));
+        let old = OldEnsemble { servers: newest.servers.clone(), has_voted };
+        let Some(why) = shortfall(&old, &ids, self.voters.map(NonZeroUsize::get)) else { return Ok(()) };
+        let zxid = Zxid(newest.position.zxid);
+        Err(Failure::new(Reason::InvalidRequest, format!("cannot import the data up to zxid {zxid}: {why}")))
     }
 
     /// Writes the data directory. Returns a message that says where the data is, and what to do next.
@@ -200,12 +236,13 @@ fn read(directory: &Files, on_loss: OnLoss) -> Outcome<(State, Summary)> {
         );
     }
     let Restored { tree, zxid, epoch, .. } = restored;
+    let servers = servers(&tree);
     let converted = convert(tree, zxid, &mut |note| eprintln!("{note}"));
     let Converted { state, ended } = converted.map_err(|why| Failure::new(Reason::InvalidRequest, why))?;
     let sessions = state.session_count();
     // Count nodes as `srvr` does, so that users can compare.
     let position = Position { epoch, zxid };
-    let summary = Summary { nodes: state.node_count(), sessions, ended, position };
+    let summary = Summary { nodes: state.node_count(), sessions, ended, position, servers };
     Ok((state, summary))
 }
 
@@ -299,11 +336,13 @@ struct Summary {
     sessions: usize,
     ended: usize,
     position: Position,
+    /// The text of `/zookeeper/config`.
+    servers: String,
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary { nodes, sessions, ended, position } = *self;
+        let Summary { nodes, sessions, ended, position, .. } = *self;
         write!(f, "{nodes} nodes and {sessions} sessions up to zxid {}", Zxid(position.zxid))?;
         if ended > 0 {
             write!(f, " (without {ended} sessions whose ids are not valid in zkd)")?;

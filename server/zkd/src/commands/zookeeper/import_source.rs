@@ -5,15 +5,14 @@ use std::iter::once;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use zke_consensus::{DataOwner, Swap};
 use zke_net::causes::chain;
 use zke_storage::ReadOnlyDisk;
 use zke_zookeeper_files::{Directory, DirectoryError, Position, Progress, Restored, restore_snapshot_file};
 
 use crate::commands::report::{Failure, Outcome, Reason};
 use zkd::config::zookeeper_layout;
-use zkd::existing_data::chart_volume::CHART_FOLDER;
-use zkd::existing_data::seal;
+use zkd::volume::survey::{CHART_FOLDER, Volume};
+use zkd::volume::verdict::State;
 
 /// The location of the files of one server.
 #[derive(Debug, Clone)]
@@ -49,13 +48,12 @@ impl Source {
     /// Whether zkd may have served after it has fenced these files. Only the record of an unfinished swap rules that out.
     pub(crate) fn is_replaced(&self, files: &Files) -> bool {
         let is_swapping = |dir: &Path| {
-            let disk = ReadOnlyDisk::beside_server(dir).ok()?;
-            let has_ensemble = seal::identity(dir, &disk).ok()?.is_some_and(|it| it.ensemble.is_some());
-            Some(Swap::owner(&disk, has_ensemble).ok()? == DataOwner::Swapping)
+            ReadOnlyDisk::beside_server(dir)
+                .is_ok_and(|disk| matches!(Volume::of(dir, &disk).state(), State::Swapping))
         };
         let mut places = [self.data.join(CHART_FOLDER), self.data.clone()].into_iter();
         matches!(files, Files::Directory(directory) if directory.is_fenced())
-            && !places.any(|dir| is_swapping(&dir) == Some(true))
+            && !places.any(|dir| is_swapping(&dir))
     }
 
     pub(crate) fn open(&self) -> Outcome<Files> {

@@ -162,7 +162,10 @@ impl Site {
     fn open(&self, machine: usize) -> Result<Swap, String> {
         let (folder, disk) = (&self.folders[machine], self.world.disk(machine));
         let files = Files { folder: folder.clone(), disk: disk.clone() };
-        let swap = Swap::open(&disk, Arc::new(files)).map_err(|error| error.to_string())?;
+        let identity = zke_storage::Identity::load(&disk).map_err(|error| error.to_string())?;
+        let swap = Swap::resume(&disk, identity.is_some_and(|it| it.ensemble.is_some()), Some(&files))
+            .and_then(|resumed| Swap::open(&disk, Arc::new(files), resumed))
+            .map_err(|error| error.to_string())?;
         if swap.is_undecided() {
             let ZooKeepers { weights, leader, .. } = &self.zookeepers;
             let running =

@@ -5,12 +5,14 @@
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use zke_api::{Quantity, ServerClaim};
 use zke_plan::{ChartLog, JobState, Log, NoNewest, newest_log, newest_log_so_far};
 use zke_report::{Reason, Report};
 
 use crate::job::finding::Finding;
+use crate::job::outcome::{JobFailure, last_failure};
 
 /// The time after which a majority no longer waits for a Job. A pod on a working node starts within seconds.
 pub const LATE_AFTER: SignedDuration = SignedDuration::from_secs(20);
@@ -25,16 +27,9 @@ pub enum Rigour {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Progress {
     Absent,
-    Pending {
-        is_late: bool,
-        problem: Option<String>,
-    },
+    Pending { is_late: bool, problem: Option<String> },
     Passed(Box<Report>),
-    /// A failure is fatal unless it concerns only this volume.
-    Failed {
-        is_fatal: bool,
-        problem: String,
-    },
+    Failed { is_fatal: bool, problem: String },
 }
 
 /// The state of Jobs that have not succeeded, and the cause.
@@ -45,19 +40,18 @@ pub struct Checks(pub Vec<(ServerClaim, Progress)>);
 
 impl Progress {
     /// Returns `None` if the result was lost with the pods of the Job.
-    pub fn of(job: &Job, finding: Finding, now: Timestamp) -> Option<Self> {
+    pub fn of(job: &Job, pods: &[Pod], finding: Finding, now: Timestamp) -> Option<Self> {
         let name = job.name_any();
         Some(match finding {
             Finding::Pending(problem) => Self::Pending {
-                is_late: job
-                    .creation_timestamp()
-                    .is_some_and(|begun| now.duration_since(begun.0) > LATE_AFTER),
+                // The pauses between the attempts of a Job are longer than `LATE_AFTER`.
+                is_late: !last_failure(pods).as_ref().is_some_and(is_fatal)
+                    && job.creation_timestamp().is_some_and(|begun| now.duration_since(begun.0) > LATE_AFTER),
                 problem: problem.map(|problem| format!("Job {name}: {problem}")),
             },
             Finding::Passed(report) => Self::Passed(report?),
             Finding::Failed(failure) => Self::Failed {
-                is_fatal: matches!(failure.kind(), Reason::InvalidRequest | Reason::InUse)
-                    || failure.kind().is_lasting(),
+                is_fatal: is_fatal(&failure),
                 problem: format!("Job {name}: {}: {}", failure.reason, failure.message),
             },
             Finding::Interrupted(_) => return None,
@@ -114,6 +108,23 @@ impl Checks {
         Ok((&self.0[position].0, logs.iter().map(|(_, it)| it.log.term).max().unwrap_or(0)))
     }
 
+    /// Returns the reason to wait, if a member that does not serve has a newer log than all that do. Its history may be
+    /// another one, which it notices only when it meets their leader.
+    pub fn ahead_of_serving(&self, serves: impl Fn(&ServerClaim) -> bool) -> Option<Unfinished> {
+        let serves = |position: usize| serves(&self.0[position].0);
+        // Of equal logs, the first one is chosen.
+        let logs = [self.logs(serves), self.logs(|position| !serves(position))].concat();
+        let (newest, _) = newest_log(&logs).ok()?;
+        (logs.iter().any(|(position, _)| serves(*position)) && !serves(newest)).then(|| {
+            let problem = format!(
+                "claim {} has the newest log, but its member does not serve, so its history may differ from that of the \
+                 others: start this member, and read its log",
+                self.0[newest].0.claim_name
+            );
+            (JobState::Running, Some(problem))
+        })
+    }
+
     /// Returns the state of the seals, which are in the order of the checks. A claim whose check has not passed is not
     /// waited for again.
     pub fn sealed(&self, seals: &[Progress]) -> Unfinished {
@@ -162,6 +173,12 @@ impl Checks {
             }
         }
     }
+}
+
+/// Whether no majority may continue without this claim. That includes a conflicting history, which is reported as an invalid
+/// request: the volume may have the only copy of acknowledged writes.
+fn is_fatal(failure: &JobFailure) -> bool {
+    matches!(failure.kind(), Reason::InvalidRequest | Reason::InUse) || failure.kind().is_lasting()
 }
 
 /// Returns the state that says most about all Jobs. A failure that is not fatal counts only after the others have ended.

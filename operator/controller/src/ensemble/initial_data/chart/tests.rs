@@ -1,11 +1,13 @@
 //! The rules for the results of the Jobs. `reconcile/tests/restores/chart.rs` runs whole rounds.
 
+use jiff::Timestamp;
 use serde_json::json;
 use zke_api::{FromChart, Quantity, ServerClaim};
 use zke_plan::JobState;
 
 use super::results::{Checks, Progress, Rigour};
 use super::{names_of, possible_claims};
+use crate::job::finding::Finding;
 
 /// Reads the Job of each of three voters: the last index of its log, or a word for another state.
 fn jobs(words: &str) -> Vec<Progress> {
@@ -54,6 +56,36 @@ fn every_claim_must_pass_before_the_stop_and_a_majority_after_it() {
             let found = newest(words, rigour, "1Gi");
             assert!(found.starts_with(expected), "{words}, {rigour:?}: {found}");
         }
+    }
+}
+
+#[test]
+fn no_majority_ignores_a_conflict_while_its_job_is_tried_again() {
+    let job = json!({"metadata": {"name": "check", "creationTimestamp": "1970-01-01T00:00:00Z"}});
+    let job = serde_json::from_value(job).unwrap();
+    for (reason, expected) in [("InvalidRequest", Err(JobState::Running)), ("Corrupt", Ok("data-zk-0"))] {
+        let report = json!({"result": "Failed", "reason": reason}).to_string();
+        let container = json!({"name": "zkd", "state": {"terminated": {"exitCode": 1, "message": report}}});
+        let pods = [serde_json::from_value(json!({"status": {"containerStatuses": [container]}})).unwrap()];
+        let mut checks = checks("9 8 absent");
+        checks.0[2].1 = Progress::of(&job, &pods, Finding::at_once(&job, &pods), Timestamp::now()).unwrap();
+        let newest = checks.newest(Rigour::Majority, &Quantity("1Gi".to_owned()));
+        assert_eq!(
+            newest.map(|(server, _)| server.claim_name.as_str()).map_err(|(state, _)| state),
+            expected
+        );
+    }
+}
+
+#[test]
+fn the_move_waits_while_only_a_member_that_does_not_serve_has_the_newest_log() {
+    for (words, serving, waits) in
+        [("9 7 8", "12", true), ("9 7 8", "012", false), ("8 7 8", "12", false), ("9 7 8", "", false)]
+    {
+        let ahead = checks(words).ahead_of_serving(|it| serving.chars().any(|n| it.claim_name.ends_with(n)));
+        let named =
+            ahead.and_then(|(_, problem)| problem).map(|problem| problem.contains("claim data-zk-0 "));
+        assert_eq!(named, waits.then_some(true), "{words}, {serving}");
     }
 }
 

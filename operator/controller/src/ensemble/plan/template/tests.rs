@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference,
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::ResourceExt;
 use serde_json::json;
-use zke_api::{TEMPLATE_ANNOTATION, ZkEnsemble, condition};
+use zke_api::ZkEnsemble;
 
 use super::*;
 use crate::ensemble::build::config_map::config_map;
@@ -123,16 +123,6 @@ impl Cluster {
         revision
     }
 
-    /// Does what release 0.1 did: it wrote no template into the status, and had no default requests.
-    fn apply_0_1(&mut self, spec: &str) -> String {
-        let ensemble = self.ensemble(spec);
-        let mut wanted = WantedTemplate::of_spec(&ensemble);
-        wanted.pods = release_0_1::pods(&ensemble);
-        wanted.mark = release_0_1::mark(&ensemble, None);
-        self.config_maps.push(config_map(&ensemble, &zoo_cfg::render(&ensemble)));
-        self.apply(stateful_set::stateful_set(&ensemble, &wanted, 3, None))
-    }
-
     /// Replaces all pods by pods from the present template.
     fn renew(&mut self) -> &mut Self {
         let revision = self.set.as_ref().unwrap().status.as_ref().unwrap().update_revision.clone().unwrap();
@@ -149,10 +139,7 @@ impl Cluster {
 
     /// Rejects the present template, because the first member did not become ready with it.
     fn roll_back(&mut self, good: &str) {
-        self.reject(self.status.templates[0].revision.clone(), good);
-    }
-
-    fn reject(&mut self, template: String, good: &str) {
+        let template = self.status.templates[0].revision.clone();
         let failed = self.set.as_ref().unwrap().status.as_ref().unwrap().update_revision.clone().unwrap();
         self.status.rejected = Some(RejectedTemplate {
             template,
@@ -170,14 +157,6 @@ fn running(spec: &str, release: Release) -> (Cluster, String) {
     let mut cluster = Cluster::default();
     let revision = cluster.reconcile(spec, release);
     cluster.renew().reconcile(spec, release);
-    (cluster, revision)
-}
-
-/// Returns a cluster whose pods have the template of release 0.1, and their revision.
-fn running_0_1(spec: &str) -> (Cluster, String) {
-    let mut cluster = Cluster::default();
-    let revision = cluster.apply_0_1(spec);
-    cluster.renew();
     (cluster, revision)
 }
 
@@ -215,14 +194,13 @@ fn live_settings_restart_only_members_of_a_release_that_cannot_apply_them() {
     }
     let earlier: Release = |ensemble| Template {
         spec_digest: spec_digest::digest_with_live_settings(ensemble),
-        pods: release_0_1::pods(ensemble),
+        pods: pod_template::template(ensemble, &zoo_cfg::render(ensemble)),
         zoo_cfg: zoo_cfg::render(ensemble),
     };
     for (spec, changed) in [("", live), (live, "")] {
-        for (mut cluster, before) in [running(spec, earlier), running_0_1(spec)] {
-            assert_eq!(cluster.reconcile(spec, this_release), before);
-            assert_ne!(cluster.reconcile(changed, this_release), before);
-        }
+        let (mut cluster, before) = running(spec, earlier);
+        assert_eq!(cluster.reconcile(spec, this_release), before);
+        assert_ne!(cluster.reconcile(changed, this_release), before);
     }
 }
 
@@ -339,51 +317,6 @@ fn a_template_that_failed_is_tried_again_when_the_user_asks() {
 }
 
 #[test]
-fn the_upgrade_from_release_0_1_restarts_no_member() {
-    for spec in ["", "resources: {requests: {memory: 1Gi}}", CHANGED] {
-        let (mut cluster, before) = running_0_1(spec);
-        let ensemble = cluster.ensemble(spec);
-        let (observation, rendered) = (cluster.observation(), Template::render(&ensemble));
-        let wanted = WantedTemplate::choose(&ensemble, rendered, &cluster.revisions(&ensemble), &observation);
-        assert_eq!(observation.update_revision(&wanted).map(|revision| revision.0), Some(before.clone()));
-        // Later releases do not change the pods either, although they cannot know what 0.1 has rendered.
-        assert_eq!(cluster.reconcile(spec, this_release), before, "{spec}");
-        assert_eq!(cluster.reconcile(spec, next_release), before, "{spec}");
-        assert_ne!(cluster.reconcile("scheduling: {priorityClassName: high}", next_release), before);
-    }
-}
-
-#[test]
-fn an_update_during_the_upgrade_from_0_1_is_finished_or_rolled_back() {
-    for renewed in [0, 1] {
-        let (mut cluster, good) = running_0_1("");
-        let next = cluster.apply_0_1(CHANGED);
-        cluster.pods[..renewed].fill(next.clone());
-        assert_eq!(cluster.reconcile(CHANGED, this_release), next);
-        cluster.reconcile(CHANGED, this_release);
-        cluster.roll_back(&good);
-        assert_eq!(cluster.reconcile(CHANGED, next_release), good);
-        cluster.renew().reconcile(CHANGED, next_release);
-        cluster.delete_set();
-        assert_eq!(cluster.reconcile(CHANGED, next_release), good);
-    }
-}
-
-#[test]
-fn a_rollback_by_release_0_1_is_kept_until_the_spec_changes() {
-    let (mut cluster, good) = running_0_1("");
-    let mark = release_0_1::mark(&cluster.ensemble(CHANGED), None);
-    let set = cluster.set.as_mut().unwrap();
-    set.annotations_mut().insert(TEMPLATE_ANNOTATION.to_owned(), format!("revision/{good}"));
-    cluster.reject(mark, &good);
-    assert_eq!(cluster.reconcile(CHANGED, this_release), good);
-    assert_eq!(cluster.reconcile(CHANGED, next_release), good);
-    assert_eq!(cluster.status.rejected.as_ref().unwrap().template, cluster.status.templates[0].revision);
-    assert_ne!(cluster.clone().reconcile("server: {tickTime: 3s}", this_release), good);
-    assert_eq!(cluster.reconcile("", next_release), good);
-}
-
-#[test]
 fn without_a_good_template_the_one_of_the_spec_is_used_again() {
     let (mut cluster, good) = running("", this_release);
     let failed = cluster.reconcile(CHANGED, this_release);
@@ -393,34 +326,6 @@ fn without_a_good_template_the_one_of_the_spec_is_used_again() {
     cluster.delete_set();
     assert_eq!(cluster.reconcile(CHANGED, this_release), failed);
     assert_eq!(cluster.status.rejected, None);
-}
-
-#[test]
-fn a_spec_that_changes_during_the_upgrade_from_0_1_is_an_update() {
-    let (mut cluster, before) = running_0_1("");
-    let after = cluster.reconcile(CHANGED, next_release);
-    assert_ne!(after, before);
-    assert_eq!(
-        cluster.set.unwrap().spec.unwrap().template,
-        next_release(&Cluster::default().ensemble(CHANGED)).pods
-    );
-}
-
-/// The template with this mark can no longer be rendered, but release 0.1 had applied the present spec.
-#[test]
-fn a_0_1_template_with_an_unknown_mark_is_kept_if_the_spec_was_already_applied() {
-    for (seen, kept) in [(4, true), (3, false)] {
-        let (mut cluster, before) = running_0_1("");
-        let mark = (TEMPLATE_ANNOTATION.to_owned(), "unknown".to_owned());
-        cluster.set.as_mut().unwrap().metadata.annotations = Some([mark.clone()].into());
-        cluster.revisions[0].metadata.annotations = Some([mark].into());
-        let now = Time(jiff::Timestamp::UNIX_EPOCH);
-        let available = condition::condition(condition::AVAILABLE, false, "NoLeader", "", Some(seen), now);
-        cluster.status.conditions.push(available);
-        cluster.status.observed_generation = Some(seen);
-        assert_eq!(cluster.reconcile("", this_release) == before, kept);
-        assert_eq!(cluster.reconcile("", next_release) == before, kept);
-    }
 }
 
 #[test]

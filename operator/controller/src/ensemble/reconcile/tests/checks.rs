@@ -22,7 +22,7 @@ async fn operation(cluster: &Cluster) -> Value {
 #[tokio::test]
 async fn a_mistyped_value_reaches_no_pod_unless_the_server_has_another_version() {
     let mistyped = json!({"server": {"extraConfig": {"snapCount": "50k"}}});
-    let old = Cluster::new().with_spec(json!({"version": "0.2.0"})).after(8).await;
+    let old = Cluster::new().with_spec(json!({"version": zke_api::version::OLDEST})).after(8).await;
     let warned = old.with_spec(mistyped.clone()).after(1).await;
     assert!(message(&warned, "SettingInDoubt").contains("snapCount=50k"));
     assert!(warned.store.writes.contains(&"event ValueMayBeRefused".to_owned()));

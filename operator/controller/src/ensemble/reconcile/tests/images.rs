@@ -23,8 +23,8 @@ async fn the_default_repository_is_fixed_once_clients_were_served() {
 
 #[tokio::test]
 async fn only_a_version_that_has_run_is_kept_when_its_line_is_removed() {
-    for (rounds, version) in [(2, VERSION), (8, "0.0.9")] {
-        let cluster = Cluster::new().with_spec(json!({"version": "0.0.9"})).after(rounds).await;
+    for (rounds, version) in [(2, VERSION), (8, "0.99.9")] {
+        let cluster = Cluster::new().with_spec(json!({"version": "0.99.9"})).after(rounds).await;
         let image = image_after_a_round(cluster.with_spec(json!({"version": null}))).await;
         assert_eq!(image, format!("ghcr.io/zkensemble/zkd:{version}"));
     }

@@ -17,7 +17,8 @@ async fn briefing(cluster: &Cluster) -> Briefing {
 #[tokio::test]
 async fn members_learn_the_addresses_of_voters_and_only_ids_that_have_a_successor() {
     let new = Cluster::new().after(2).await;
-    assert_eq!(briefing(&new).await, Briefing::default());
+    let first = briefing(&new).await;
+    assert!(first.addresses.is_empty() && first.former_ids.is_empty(), "{first:?}");
     let running = new.after(6).await;
     let moved = briefing(&running.with("pods/zk-1", json!({"status": {"podIP": "127.0.0.9"}}))).await;
     assert_eq!(json!(moved.addresses)["zk-1.zk-headless.retail.svc.cluster.local:2888"], "127.0.0.9");
@@ -37,6 +38,20 @@ async fn members_learn_the_addresses_of_voters_and_only_ids_that_have_a_successo
     );
     replaced.change = |answer| answer.ensemble_id = "0d".repeat(16);
     assert_eq!(briefing(&replaced).await.former_ids, [restored, noted].into());
+}
+
+#[tokio::test]
+async fn members_learn_their_ensemble_and_the_uids_of_their_claims_without_a_new_template() {
+    let running = Cluster::new().after(8).await;
+    let before = briefing(&running).await;
+    assert_eq!(json!(before.ensemble_id), running.status()["ensembleID"]);
+    assert_eq!(json!(before.claim_uids["zk-2"]), running.store.objects[CLAIM]["metadata"]["uid"]);
+    let template = |cluster: &Cluster| cluster.store.objects["statefulsets/zk"]["spec"]["template"].clone();
+    for metadata in [json!({"uid": "copy"}), json!({"uid": "copy", "labels": null, "annotations": null})] {
+        let restored = running.with(CLAIM, json!({"metadata": metadata}));
+        assert_eq!(briefing(&restored).await.claim_uids["zk-2"], "copy", "{metadata}");
+        assert_eq!(template(&restored.after(2).await), template(&running));
+    }
 }
 
 #[tokio::test]

@@ -29,10 +29,6 @@ fn on_claim(name: &str) -> Value {
     json!({"persistentVolumeClaim": {"claimName": name}})
 }
 
-fn of_0_4(answer: &mut StatusResponse) {
-    answer.version = "0.4.0".to_owned();
-}
-
 fn stopped(answer: &mut StatusResponse) {
     (answer.serving, answer.ready, answer.last_zxid) = (false, false, 70_000 << 32);
 }
@@ -87,25 +83,12 @@ impl Cluster {
         self.asked(uid, patch).await.reported(report.clone()).await.reported(report).await
     }
 
-    /// Continues a checked restore until its safety backup exists, in the order for servers of 0.4.0.
+    /// Continues a checked restore until its safety backup runs, and the members have stopped serving.
     async fn backing_up(&self) -> Self {
-        let stopping = self.answering(of_0_4).after(2).await;
+        let created = self.after(2).await.backup_reconciled().await;
+        let stopping = created.with_pod("Running").await;
         assert_eq!(stopping.status()["operation"]["step"], "StopServing");
-        let still_ready = stopping
-            .answering(|answer| {
-                of_0_4(answer);
-                answer.serving = false;
-            })
-            .after(1)
-            .await;
-        assert_eq!(still_ready.status()["operation"]["step"], "StopServing");
-        still_ready
-            .answering(|answer| {
-                of_0_4(answer);
-                stopped(answer);
-            })
-            .after(1)
-            .await
+        stopping.answering(stopped).after(1).await
     }
 
     fn with_safety_backup(&self, phase: &str) -> Self {
@@ -180,8 +163,7 @@ async fn a_restore_goes_forward_without_its_object_and_runs_once() {
 async fn without_a_safety_backup_serving_resumes_and_does_not_stop_again() {
     let running = running().await;
     let waiting = running.checked("1", json!({})).await.backing_up().await;
-    let mut late = waiting.clone();
-    late.store.objects.get_mut(ENSEMBLE).unwrap()["status"]["restores"][0]["time"] = json!(LONG_AGO);
+    let late = waiting.with(ENSEMBLE, json!({"status": {"operation": {"deadline": LONG_AGO}}}));
     let deleted = waiting.with_safety_backup("Succeeded").without(RESTORE);
     for failed in [waiting.with_safety_backup("Failed"), late, deleted] {
         let resumed = failed.after(2).await;
@@ -314,22 +296,25 @@ async fn the_check_reads_a_bucket_with_the_image_that_the_members_run() {
 }
 
 #[tokio::test]
-async fn one_member_of_release_0_1_prevents_a_restore_in_place() {
+async fn one_member_that_is_too_old_prevents_a_restore() {
     let mut running = running().await;
-    for (version, expected) in [
-        ("0.1.3", "Failed ImageTooOld"),
-        ("0.2.0", "Pending CheckingArchive"),
-        ("0.10.0", "Pending CheckingArchive"),
+    for (version, spec, expected) in [
+        ("0.5.0", json!({}), "Rejected VersionTooOld"),
+        ("0.5.0", json!({"path": "/a"}), "Rejected VersionTooOld"),
+        (zke_api::version::OLDEST, json!({}), "Pending CheckingArchive"),
     ] {
         running.store.objects.get_mut(ENSEMBLE).unwrap()["status"]["members"][1]["version"] = json!(version);
-        assert_eq!(running.asked("1", json!({})).await.verdict().await, expected, "{version}");
+        assert_eq!(running.asked("1", spec).await.verdict().await, expected, "{version}");
     }
 }
 
 #[tokio::test]
 async fn a_waived_safety_backup_is_neither_made_nor_named() {
     let spec = json!({"backupRef": null, "persistentVolumeClaim": {"claimName": "vault", "path": "b.zks"}, "skipSafetyBackup": true});
-    let committed = running().await.checked("1", spec).await.backing_up().await;
+    let stopping = running().await.checked("1", spec).await.after(2).await;
+    let still_ready = stopping.answering(|answer| answer.serving = false).after(1).await;
+    assert_eq!(still_ready.status()["operation"]["step"], "StopServing");
+    let committed = still_ready.answering(stopped).after(1).await;
     assert_eq!(committed.verdict().await, "Running Restoring");
     assert_eq!(committed.status()["restores"][0]["safetyBackup"], Value::Null);
     assert!(!committed.store.objects.keys().any(|key| key.contains("-safety-")));

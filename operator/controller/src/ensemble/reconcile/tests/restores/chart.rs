@@ -158,6 +158,32 @@ async fn the_pods_of_the_checks_cause_no_refusal_and_no_stop() {
     assert!(!checked(crowded.with("resourcequotas/q", quota("0"))).await.store.objects.contains_key(SET));
 }
 
+#[tokio::test]
+async fn a_conflicting_history_refuses_the_move_and_its_report_is_kept_after_the_stop() {
+    let refuse = |cluster: Cluster, at: String| {
+        let report = json!({"result": "Failed", "reason": "InvalidRequest", "message": "another history"});
+        let failed = json!({"type": "Failed", "status": "True", "lastTransitionTime": at});
+        with_attempt(&cluster, &report)
+            .with(cluster.find(FIRST_CHECK).0, json!({"status": {"conditions": [failed]}}))
+    };
+    let before =
+        refuse(release().round(&[], 0).await, jiff::Timestamp::now().to_string()).round(&[], 0).await;
+    assert!(
+        ready(&before).contains("MoveRefused") && ready(&before).contains("another history"),
+        "{}",
+        ready(&before)
+    );
+    assert!(before.store.objects.contains_key(SET));
+
+    let stopped = checked(release()).await.round(&[], 0).await.without("pods/zk-0").without("pods/job");
+    let after = refuse(stopped.after(6).await, "2020-01-01T00:00:00Z".to_owned()).after(3).await;
+    assert!(
+        ready(&after).contains("MoveInterrupted") && ready(&after).contains("another history"),
+        "{}",
+        ready(&after)
+    );
+}
+
 fn imported(answer: &mut StatusResponse) {
     (answer.serving, answer.ready) = (false, false);
 }

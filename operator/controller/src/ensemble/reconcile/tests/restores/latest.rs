@@ -89,11 +89,9 @@ async fn only_a_recent_and_explicit_none_starts_an_empty_ensemble() {
 }
 
 #[tokio::test]
-async fn another_ensemble_can_be_named_and_an_older_version_searches_with_the_image_of_the_operator() {
-    let other = searching().await.with_spec(spec(json!({"ensemble": {"namespace": "lost"}})));
-    let other = other.with_spec(json!({"version": "0.2.0"})).after(2).await;
+async fn another_ensemble_can_be_named() {
+    let other = searching().await.with_spec(spec(json!({"ensemble": {"namespace": "lost"}}))).after(2).await;
     assert!(other.command(SEARCH).contains("--ensemble lost/zk "));
-    assert!(other.find(SEARCH).1.to_string().contains(concat!("/zkd:", env!("CARGO_PKG_VERSION"))));
 }
 
 #[tokio::test]

@@ -163,7 +163,6 @@ async fn the_condition_names_what_hinders_the_archiver() {
 #[tokio::test]
 async fn the_archiver_follows_the_schedule_the_ensemble_and_the_keys() {
     let good = archiving().await;
-    let old = json!({"status": {"members": [{"name": "zk-0", "role": "Voter", "state": "InSync", "version": "0.2.0"}]}});
     for (key, patch, expected, is_watched) in [
         (SCHEDULE, json!({"spec": {"log": null}}), "absent", false),
         (SCHEDULE, json!({"spec": {"suspend": true, "timeZone": "Atlantis"}}), "Suspended", false),
@@ -174,7 +173,6 @@ async fn the_archiver_follows_the_schedule_the_ensemble_and_the_keys() {
             false,
         ),
         (ENSEMBLE, json!({"metadata": {"deletionTimestamp": LONG_AGO}}), "EnsembleMissing", true),
-        (ENSEMBLE, old, "ImageTooOld", true),
     ] {
         let stopping = good.with(key, patch).scheduled().await;
         // Stopping members still need their archiver.

@@ -10,7 +10,7 @@ const JOB: &str = "jobs/back-safety-";
 
 impl Cluster {
     /// Reconciles the safety backup.
-    async fn backup_reconciled(&self) -> Self {
+    pub(super) async fn backup_reconciled(&self) -> Self {
         let key = self.find(BACKUP).0;
         let created = json!({"metadata": {"creationTimestamp": Timestamp::now().to_string()}});
         let led = self.with(ENSEMBLE, json!({"status": {"leader": "zk-0"}}));
@@ -21,7 +21,7 @@ impl Cluster {
         next
     }
 
-    async fn with_pod(&self, phase: &str) -> Self {
+    pub(super) async fn with_pod(&self, phase: &str) -> Self {
         self.with("pods/job", json!({"status": {"phase": phase}})).after(1).await
     }
 }
@@ -33,9 +33,8 @@ async fn waiting() -> Cluster {
 
 #[tokio::test]
 async fn clients_are_served_until_the_pod_runs_and_the_pod_waits_for_the_stop() {
-    let mut waiting = Box::pin(waiting()).await;
+    let waiting = Box::pin(waiting()).await;
     assert!(waiting.command(JOB).ends_with("--after-stop"));
-    waiting.store.objects.get_mut(ENSEMBLE).unwrap()["status"]["restores"][0]["time"] = json!(LONG_AGO);
     for phase in ["Pending", "Failed"] {
         let late = waiting.with_pod(phase).await;
         assert_eq!(late.status()["operation"]["step"], "CreateSafetyBackup");
@@ -60,10 +59,4 @@ async fn the_job_ends_with_its_restore() {
         assert!(ended.said(ended.find(BACKUP).0, "Ready").starts_with("False Abandoned"));
         assert_eq!(ended.count(JOB), 0);
     }
-}
-
-#[tokio::test]
-async fn the_job_of_an_older_image_gets_no_flag_that_it_lacks() {
-    let created = running().await.checked("1", json!({})).await.backing_up().await;
-    assert!(!created.backup_reconciled().await.command(JOB).contains("--after-stop"));
 }

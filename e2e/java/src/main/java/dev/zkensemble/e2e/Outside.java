@@ -4,16 +4,19 @@ import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.retry.RetryForever;
 
-/** Writes for twenty minutes, with the setting of docs/tasks/outside.md. Prints its session and its connection string. */
+/**
+ * Writes for twenty minutes, with Curator's defaults. Prints its session and its connection string. Like Flink, it ends at
+ * an unhandled error.
+ */
 public final class Outside {
     private Outside() {}
 
     public static void main(String[] arguments) throws Exception {
-        try (CuratorFramework client = CuratorFrameworkFactory.builder()
-                .connectString(arguments[0])
-                .ensembleTracker(false)
-                .retryPolicy(new RetryForever(500))
-                .build()) {
+        try (CuratorFramework client = CuratorFrameworkFactory.newClient(arguments[0], new RetryForever(500))) {
+            client.getUnhandledErrorListenable().addListener((message, error) -> {
+                error.printStackTrace();
+                Runtime.getRuntime().halt(1);
+            });
             client.start();
             for (int round = 0; round < 2400; round++) {
                 client.create().orSetData().forPath("/outside");

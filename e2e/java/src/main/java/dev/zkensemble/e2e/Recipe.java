@@ -25,6 +25,7 @@ final class Recipe {
     private final AutoCloseable[] opened = new AutoCloseable[16];
     private int count;
     private final AtomicInteger retries = new AtomicInteger();
+    private volatile Throwable unhandled;
 
     interface Test {
         void run(Recipe recipe) throws Exception;
@@ -52,8 +53,16 @@ final class Recipe {
                     }
                 })
                 .build();
+        client.getUnhandledErrorListenable().addListener((message, error) -> unhandled = error);
         client.start();
         return closing(client);
+    }
+
+    /** Fails if Curator has reported an unhandled error, at which applications such as Flink end their process. */
+    void requireNoUnhandledError() {
+        if (unhandled != null) {
+            throw new AssertionError("Curator has reported an unhandled error: " + unhandled, unhandled);
+        }
     }
 
     /** The number of requests that Curator has sent again in this test. No more replies than this were lost. */

@@ -1,12 +1,14 @@
 package dev.zkensemble.e2e;
 
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import org.apache.zookeeper.KeeperException;
 
 /**
  * Tests Curator's recipes and framework, one after the other, with the servers in the first argument. After the program
- * has printed {@link #RESTARTS_BEGIN}, the servers may restart, one at a time.
+ * has printed {@link #RESTARTS_BEGIN}, the servers may restart, one at a time. If further arguments name
+ * recipes, these are left out, and the others are repeated for up to an hour.
  *
  * <p>If the reply to a write is lost, the write may have been executed or not. Curator then tries again, and finds the
  * result of its first attempt: a node that exists, is missing, or has another version. Such an error is correct, so the
@@ -16,6 +18,11 @@ public final class Recipes {
     private static final String RESTARTS_BEGIN = "from here on servers may restart";
     /** More attempts than any test needs. */
     private static final int TRIES = 5;
+    private static final long REPEAT_MS = 3_600_000;
+    /** Leaves time for other applications on the same machine. */
+    private static final long PAUSE_MS = 500;
+
+    private static int round;
 
     public static void main(String[] arguments) throws Exception {
         Map<String, Recipe.Test> tests = new LinkedHashMap<>();
@@ -29,10 +36,16 @@ public final class Recipes {
         // This recipe mistakes any event of its connection for the expected one, so test it before the servers restart.
         run(arguments[0], "DistributedDoubleBarrier", Groups::doubleBarrier);
         System.out.println(RESTARTS_BEGIN);
-        for (Map.Entry<String, Recipe.Test> test : tests.entrySet()) {
-            run(arguments[0], test.getKey(), test.getValue());
-        }
-        System.out.println("all recipes work");
+        boolean repeats = tests.keySet().removeAll(List.of(arguments));
+        long end = System.currentTimeMillis() + REPEAT_MS;
+        do {
+            for (Map.Entry<String, Recipe.Test> test : tests.entrySet()) {
+                run(arguments[0], test.getKey(), test.getValue());
+                Thread.sleep(repeats ? PAUSE_MS : 0);
+            }
+            System.out.println("all recipes work");
+            round++;
+        } while (repeats && System.currentTimeMillis() < end);
         System.exit(0);
     }
 
@@ -50,9 +63,10 @@ public final class Recipes {
 
     private static void runToResult(String hosts, String name, Recipe.Test test) throws Exception {
         for (int tried = 1; ; tried++) {
-            Recipe recipe = new Recipe(hosts, name + "-" + tried);
+            Recipe recipe = new Recipe(hosts, name + "-" + round + "-" + tried);
             try {
                 test.run(recipe);
+                recipe.requireNoUnhandledError();
                 return;
             } catch (Exception failure) {
                 if (tried == TRIES || !(failure instanceof KeeperException || isMissingPath(failure, recipe))) {

@@ -140,6 +140,8 @@ final class PeerProcess {
             "dataDir=" + data.getAbsolutePath(),
             "tickTime=" + peer.getTickTime(),
             "initLimit=" + peer.getInitLimit(),
+            // QuorumUtil.startQuorum begins an ensemble with a majority of its servers.
+            "zke.firstStartNeedsAll=false",
             "syncLimit=" + peer.getSyncLimit(),
             "localSessionsEnabled=" + peer.areLocalSessionsEnabled(),
             "localSessionsUpgradingEnabled=" + peer.isLocalSessionsUpgradingEnabled()));
