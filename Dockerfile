@@ -4,7 +4,7 @@
 #   docker build --target zke-operator --tag IMAGE .
 
 # An image with Rust, gcc and a static glibc.
-ARG BASE=docker.io/library/rust:1.95.0-slim-bookworm
+ARG BASE=docker.io/library/rust:1.100.1-slim-bookworm
 
 FROM ${BASE} AS build
 # A profile of Cargo.toml. `dist` makes a faster server, and takes longer.

@@ -62,7 +62,13 @@ jobs:
       with: {persist-credentials: false, fetch-depth: 0}
     - uses: ./.github/actions/prepare
     - uses: actions/setup-go@v6
-      with: {go-version-file: e2e/kubernetes/cert-manager/go.mod, cache: false}
+      with: {go-version-file: e2e/go/go.mod, cache: false}
+    - uses: actions/setup-java@v5
+      with: {distribution: temurin, java-version: 25}
+    - uses: actions/setup-python@v6
+      with: {python-version-file: .python-version}
+    - uses: actions/setup-node@v6
+      with: {node-version: 26}
     # With --only, a stage that cannot run is a failure.
     - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --only images --only compile --only "$STAGE"
       env:

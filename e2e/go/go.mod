@@ -1,5 +1,5 @@
 module zkensemble.dev/e2e/go
 
-go 1.26
+go 1.27.0
 
 require github.com/go-zookeeper/zk v1.0.4

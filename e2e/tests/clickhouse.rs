@@ -28,7 +28,7 @@ fn start() -> Result<Ensemble> {
 #[test]
 #[ignore = "downloads ClickHouse: cargo xtask test --only click-house"]
 fn keeper_map_works_with_all_flags_and_with_long_xids() -> Result<()> {
-    let python = Python::with("chdb", &["chdb-core==26.11.1", "--no-deps"], &Progress::default())?;
+    let python = Python::with("chdb", &["chdb-core==26.12.0", "--no-deps"], &Progress::default())?;
     let (ensemble, script) = (start()?, Checkout::find()?.path("e2e/tests/clickhouse/keeper_map.py"));
     let long = "<use_xid_64>true</use_xid_64>";
     let more = format!("{long}<use_compression>true</use_compression><identity>user:password</identity>");

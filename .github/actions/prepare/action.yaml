@@ -5,7 +5,7 @@ runs:
   steps:
   # The variable overrides rust-toolchain.toml.
   - shell: bash
-    env: {RUST: 1.95.0}
+    env: {RUST: 1.100.1}
     run: |
       rustup toolchain install "$RUST" --profile minimal --component clippy,rustfmt --no-self-update
       echo "RUSTUP_TOOLCHAIN=$RUST" >> "$GITHUB_ENV"

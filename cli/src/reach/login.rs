@@ -103,7 +103,10 @@ impl Login {
         if !(self.tls || is_required || is_implied || identity.is_some()) {
             return Ok(None);
         }
-        let builder = ClientConfig::builder().with_root_certificates(self.roots(managed).await?);
+        let builder =
+            ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()?
+                .with_root_certificates(self.roots(managed).await?);
         let config = match &identity {
             Some((chain, key)) => {
                 let key = match key.parse(pem::private_key) {

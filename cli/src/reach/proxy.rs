@@ -45,7 +45,7 @@ fn is_direct(server: &Uri, no_proxy: &str) -> bool {
         "*" => host,
         entry => entry.strip_suffix(port.as_str()).unwrap_or(entry).trim_start_matches('*'),
     });
-    let matcher = Matcher::builder().https("proxy").no(entries.collect::<Vec<_>>().join(",")).build();
+    let matcher = Matcher::builder().https("proxy").no(entries.collect::<Vec<_>>().join(",")).build_lossy();
     matcher.intercept(server).is_none()
 }
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_test_client::raw::{Raw, check, create, delete, set};
 use zke_wire::{Acl, ConnectResponse, Id, Request};
 

@@ -20,8 +20,6 @@ const FLAGS: [&str; 3] = ["-v", "-trimpath", "-buildvcs=false"];
 
 const CERT_MANAGER: &str = "e2e/kubernetes/cert-manager";
 pub const FLUX: &str = "e2e/kubernetes/flux";
-/// Flux needs a newer Go than the workflows install. Go downloads it like a module.
-const FLUX_TOOLCHAIN: &str = "go1.27.3";
 
 /// Build flags for programs that are almost idle, where build time matters more than speed.
 const UNOPTIMISED: [&str; 2] = ["-gcflags=all=-N -l -dwarf=false", "-gcflags=std="];
@@ -129,7 +127,7 @@ fn build(
 }
 
 fn expect_go() -> Result<()> {
-    find("go").map(drop).context("this step needs Go 1.26 or newer on the PATH: see https://go.dev/dl")
+    find("go").map(drop).context("this step needs Go 1.27 or newer on the PATH: see https://go.dev/dl")
 }
 
 /// Returns a `go build` command. The caller adds the packages.
@@ -145,8 +143,6 @@ pub fn vet(folder: &Path) -> Program {
 fn go(folder: &Path) -> Program {
     // Static programs work in images and on any distribution.
     let go = Program::new("go").env("CGO_ENABLED", "0").directory(folder).within(BUILD_LIMIT);
-    // GitHub's action and some distributions choose `local`, with which Go refuses a module for a newer version.
-    let go = go.env("GOTOOLCHAIN", if folder.ends_with(FLUX) { FLUX_TOOLCHAIN } else { "auto" });
     // The compiler is faster with fewer garbage collections.
     go.env("GOGC", "300").env("GOMEMLIMIT", "2GiB")
 }

@@ -1,6 +1,6 @@
 module zkensemble.dev/e2e/kubernetes/helm
 
-go 1.25.0
+go 1.27.0
 
 require (
 	dario.cat/mergo v1.0.1 // indirect

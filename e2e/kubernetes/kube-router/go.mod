@@ -1,7 +1,7 @@
 // Keep the versions of libraries the same as in ../go.mod, so that Go compiles them once.
 module zkensemble.dev/e2e/kubernetes/kube-router
 
-go 1.25.0
+go 1.27.0
 
 require (
 	github.com/cloudnativelabs/kube-router/v2 v2.1.0

@@ -1,7 +1,7 @@
 // Keep the versions of libraries the same as in ../cert-manager/go.mod, so that Go compiles them once.
 module zkensemble.dev/e2e/kubernetes/resizer
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/kubernetes-csi/external-resizer/v2/cmd/csi-resizer
 

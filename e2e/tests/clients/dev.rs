@@ -14,7 +14,7 @@ use zke_kit::{build, document};
 
 /// Runs JUnit without the start of Maven.
 const LAUNCHER: &str = "<dependency><groupId>org.junit.platform</groupId>\
-    <artifactId>junit-platform-console</artifactId><version>1.11.4</version></dependency>";
+    <artifactId>junit-platform-console</artifactId><version>6.1.3</version></dependency>";
 
 fn block(language: &str) -> Result<String> {
     let page = fs::read_to_string(Checkout::find()?.path("docs/getting-started/dev.md"))?;

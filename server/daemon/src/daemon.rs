@@ -85,7 +85,7 @@ impl Daemon {
         let reserved = open_files::reserved(&config, files_max);
         let slots =
             ConnectionSlots::new(files_max - reserved, reserved, config.max_cnxns, config.max_client_cnxns);
-        let random = Box::new(rand::fill::<[u8]>);
+        let random = Box::new(rand::fill::<u8>);
         let options = config.client_options.clone();
         let clients = Clients::new(member, hub, stats, options, Arc::clone(&access.known), random);
         Arc::new(Self {

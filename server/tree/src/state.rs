@@ -99,9 +99,9 @@ impl Facts {
         let digest = digest.word(self.serving.into()).word(self.control_epoch).word(self.apply_level.into());
         let digest = digest.word(self.retired.len() as u64);
         let digest = self.retired.iter().fold(digest, |digest, member| digest.word(member.0));
-        let digest = self.overwritten_config.iter().fold(digest, |digest, text| digest.bytes(text));
+        let digest = self.overwritten_config.as_ref().map_or(digest, |text| digest.bytes(text));
         let digest = self.restores.digest().into_iter().fold(digest, Digest::word);
-        let digest = self.follow.iter().fold(digest, |digest, follow| digest.bytes(&follow.encoded()));
+        let digest = self.follow.as_ref().map_or(digest, |follow| digest.bytes(&follow.encoded()));
         digest.word(tree_digest).word(sessions.digest()).word(marks.digest()).value()
     }
 

@@ -92,7 +92,8 @@ impl Transaction {
         };
         let digest = if from.remaining() >= DIGEST_BYTES {
             let version = from.int("version of the digest")?;
-            Some(from.long("digest")?).filter(|_| version == DIGEST_VERSION)
+            let digest = from.long("digest")?;
+            (version == DIGEST_VERSION).then_some(digest)
         } else {
             None
         };

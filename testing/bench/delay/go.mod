@@ -1,6 +1,6 @@
 module zkensemble.dev/bench/delay
 
-go 1.25.0
+go 1.27.0
 
 require golang.org/x/sys v0.45.0
 

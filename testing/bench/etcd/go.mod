@@ -1,7 +1,7 @@
 // The etcd with which `cargo xtask bench --pod` compares.
 module zkensemble.dev/bench/etcd
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_wire::{Acl, CreateMode, OpCode, Request, Zxid, path};
 
 use crate::program::{Action, Credentials, Program, Step};
@@ -388,7 +388,10 @@ impl Generator<'_> {
         match self.random.random_range(0..10) {
             0..2 => None,
             2 => Some(Bytes::new()),
-            3 => Some(Bytes::from(vec![self.random.random(); 100])).filter(|_| self.theme != Theme::Quota),
+            3 => {
+                let byte = self.random.random();
+                (self.theme != Theme::Quota).then(|| Bytes::from(vec![byte; 100]))
+            }
             _ => {
                 let len = self.random.random_range(1..9);
                 Some((0..len).map(|_| self.random.random_range(b'a'..=b'z')).collect())

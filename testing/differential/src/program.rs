@@ -8,7 +8,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_wire::{OpCode, Request};
 
 /// Steps in order, with their numbers in the complete program.

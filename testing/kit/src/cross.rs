@@ -18,6 +18,7 @@ use crate::python::Python;
 const MACOS: &str = "aarch64-apple-darwin";
 const ARM64: &str = "aarch64-unknown-linux-gnu";
 
+/// The newest Rust that conda-forge has with these targets. It may be older than the `rust-version` of the workspace.
 const RUST: [[&str; 3]; 4] = [
     [
         "linux-64",
@@ -43,7 +44,7 @@ const RUST: [[&str; 3]; 4] = [
 ];
 
 /// A C compiler that has the headers of macOS.
-const ZIG: &str = "ziglang==0.15.2";
+const ZIG: &str = "ziglang==0.17.1";
 
 /// The option of rustc that a large static program for arm64 needs. Without it, Rust's code fills the 4,096 entries of
 /// the global offset table that glibc can reach, and linking fails. Such a program has a fixed address either way.
@@ -61,7 +62,7 @@ pub fn check_for_macos(checkout: &Checkout, progress: &Progress) -> Result<()> {
     let python = Python::with("zig", &[ZIG], progress)?;
     let zig = python.command(&["-c", "import ziglang; print(ziglang.__path__[0])"]).output()?;
     let check = cargo(checkout, "-Dwarnings", progress)?
-        .args(["check", "--locked", "--keep-going", "--target", MACOS])
+        .args(["check", "--locked", "--ignore-rust-version", "--keep-going", "--target", MACOS])
         .args(["--package=zkd", "--package=zke", "--package=xtask"])
         // Replaces the build script of mimalloc, whose C code needs a header of Apple's SDK.
         .arg(format!("--config=target.{MACOS}.mimalloc.rustc-link-lib=[]"))
@@ -84,6 +85,7 @@ pub fn zkd_for_arm64(checkout: &Checkout, progress: &Progress) -> Result<(&'stat
     let build = cargo(checkout, &options, progress)?.args([
         "build",
         "--locked",
+        "--ignore-rust-version",
         "-Zbuild-std",
         "--package=zkd",
         "--target",

@@ -17,7 +17,7 @@ const BUILD_LIMIT: Duration = Duration::from_secs(900);
 
 /// The required programs, with their Debian packages.
 const NEEDS: [(&str, &str); 3] =
-    [("java", "default-jre-headless"), ("javac", "default-jdk-headless"), ("mvn", "maven")];
+    [("java", "openjdk-25-jre-headless"), ("javac", "openjdk-25-jdk-headless"), ("mvn", "maven")];
 
 /// The main class of Apache ZooKeeper's server.
 pub const QUORUM_PEER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";

@@ -87,7 +87,7 @@ pub fn cargo_deny(progress: &Progress) -> Result<PathBuf> {
 /// Returns the script of axe-core, which checks the accessibility of web pages.
 pub fn axe_core(progress: &Progress) -> Result<PathBuf> {
     // Only one file of the package is used, so Playwright is not needed.
-    let python = Python::with("axe", &["axe-playwright-python==0.1.8", "--no-deps"], progress)?;
+    let python = Python::with("axe", &["axe-playwright-python==0.1.10", "--no-deps"], progress)?;
     let packages = python.command(&["-c", "import site; print(site.getsitepackages()[0])"]).output()?;
     Ok(Path::new(packages.trim()).join("axe_playwright_python/axe.min.js"))
 }

@@ -32,7 +32,7 @@ const SEAWEEDFS: Package = Package {
     sha256: "9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288",
     programs: &["weed"],
 };
-const AZURITE: [&str; 2] = ["azurite@3.37.0", "@azure/storage-blob@12.26.0"];
+const AZURITE: [&str; 2] = ["azurite@3.38.0", "@azure/storage-blob@12.34.0"];
 /// Creates the container, and prints a shared access signature for it.
 const CREATE_CONTAINER: &str = "
     const { ContainerClient, StorageSharedKeyCredential } = require('@azure/storage-blob');

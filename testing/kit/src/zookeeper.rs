@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 pub const VERSION: &str = "3.9.6";
 /// The required programs, with their Debian packages.
-pub const NEEDS: [(&str, &str); 2] = [("java", "default-jre-headless"), ("mvn", "maven")];
+pub const NEEDS: [(&str, &str); 2] = [("java", "openjdk-25-jre-headless"), ("mvn", "maven")];
 const FETCH_LIMIT: Duration = Duration::from_secs(900);
 
 /// Optional dependencies that a running server needs: the metrics library, snappy and a logger. Versions before 3.8 have a

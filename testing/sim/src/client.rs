@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use zke_check::event::Op;
 use zke_client::{Conversation, Message, new_session};
 use zke_consensus::AsyncRuntime;

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use futures::{SinkExt as _, StreamExt as _, stream};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng};
+use rand::{Rng as _, SeedableRng};
 use tokio_util::io::{CopyToBytes, SinkWriter, StreamReader};
 use tokio_util::sync::PollSender;
 use zke_consensus::AsyncRuntime;

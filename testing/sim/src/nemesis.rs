@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_check::event::{Event, Phase};
 use zke_consensus::AsyncRuntime;
 use zke_sim_runtime::SimRuntime;

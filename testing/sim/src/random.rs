@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_check::event::Event;
 use zke_check::{History, Verdict};
 use zke_consensus::{AsyncRuntime, Options};

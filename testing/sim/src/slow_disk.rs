@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_consensus::AsyncRuntime;
 use zke_consensus::runtime::clock::Instant as _;
 use zke_sim_runtime::{SimInstant, SimRuntime};

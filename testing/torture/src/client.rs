@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use zke_check::event::Op;
 use zke_client::{ClientError, Message};

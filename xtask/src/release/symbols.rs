@@ -62,5 +62,12 @@ fn has_symbols(elf: &[u8]) -> Option<bool> {
     let number = |bytes: &[u8]| bytes.iter().rev().fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
     // The fields `e_shoff` and `e_shnum`, and then `sh_type` of each header.
     let (start, count) = (number(elf.get(40..48)?), number(elf.get(60..62)?));
-    Some(elf.get(start..)?.chunks_exact(64).take(count).any(|header| number(&header[4..8]) == SYMBOL_TABLE))
+    Some(
+        elf.get(start..)?
+            .as_chunks::<64>()
+            .0
+            .iter()
+            .take(count)
+            .any(|header| number(&header[4..8]) == SYMBOL_TABLE),
+    )
 }

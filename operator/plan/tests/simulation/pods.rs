@@ -197,8 +197,8 @@ impl World {
         pods.map(|(ordinal, pod)| {
             let seen = zke_plan::Pod {
                 uid: pod.uid.to_string(),
-                revision: Some(pod.template.revision())
-                    .filter(|_| pod.resizing.is_none() || pod.template != self.wanted_template()),
+                revision: (pod.resizing.is_none() || pod.template != self.wanted_template())
+                    .then(|| pod.template.revision()),
                 resize: pod.resize(self.wanted_template(), self.ticks),
                 restart_asked: pod.uid <= self.restart_asked_after,
                 state: pod.state(),

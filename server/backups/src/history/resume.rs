@@ -138,7 +138,7 @@ impl Stock {
             return Ok(begin(Cause::MissingChunks, branch.number, Some(end.anchor)));
         }
         let note = Note { branch: branch.number, keys, first: if is_whole { start.first } else { 0 } };
-        let note = Some(note).filter(|_| chain.note.is_none());
+        let note = chain.note.is_none().then_some(note);
         Ok(Resumption::Continue { chain: chain.id, end: tip.end, needs_backup, note })
     }
 }

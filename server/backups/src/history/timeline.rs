@@ -210,7 +210,7 @@ impl<'a> Timeline<'a> {
         let Found::Between { before, after, passes_jump } = found else { return None };
         let branch = self.branch(reach);
         let stretch = &branch.stretches[reach.stretch];
-        let end_index = Some(branch.seals[after].index).filter(|_| stretch.seals.contains(&after))?;
+        let end_index = stretch.seals.contains(&after).then(|| branch.seals[after].index)?;
         let before = before.map(|before| branch.seals[before].index);
         // A backup after the seal before the time is tried if its date allows that. Its content then decides.
         let is_earlier = |base: &&Base<'_>| {

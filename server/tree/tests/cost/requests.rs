@@ -4,7 +4,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use zke_tree::{Reconfig, WriteOp};
 use zke_wire::{Acl, Id, perms};

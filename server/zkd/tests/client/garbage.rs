@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 use rand::rngs::StdRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use zke_test_client::raw::{self, Raw, new_session};
 use zke_wire::{OpCode, Request};
 

@@ -5,7 +5,7 @@ use std::iter;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_check::event::{Answer, Event, EventKind, NodeKind, Op, Outcome, Phase, Refusal, SessionState};
 
 use crate::random::server::{Bug, FIRST, Server};

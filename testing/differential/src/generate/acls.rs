@@ -1,7 +1,7 @@
 //! Generates access control lists and identities.
 
 use bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use zke_wire::{Acl, Id, Request, perms};
 

@@ -1,7 +1,7 @@
 //! Generates malformed requests: truncated bodies, wrong lengths, unknown operations.
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use zke_wire::OpCode;
 

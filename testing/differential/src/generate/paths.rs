@@ -1,6 +1,6 @@
 //! Generates the paths of a program.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{Generator, Theme};

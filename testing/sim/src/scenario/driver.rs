@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_consensus::{AsyncRuntime, Options, Role};
 use zke_sim_runtime::SimRuntime;
 use zke_tree::{Command, State, WriteOp, newest_apply_level};

@@ -6,7 +6,7 @@
 mod zookeeper;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use zke_client::new_session;
 use zke_consensus::Options;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_consensus::Options;
 use zke_tree::WriteOp;
 
@@ -169,7 +169,7 @@ impl Day {
 /// Offers large writes at one member after the other. Never returns.
 async fn write_steadily(world: World) {
     let data = bytes::Bytes::from(vec![b'x'; LARGE_BYTES]);
-    for turn in 0.. {
+    for turn in 0..usize::MAX {
         world.sleep(WRITE_INTERVAL).await;
         let has_room =
             |member: &usize| world.member(*member).status().outstanding_proposals < WRITES_PENDING_MAX;

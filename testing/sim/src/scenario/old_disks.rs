@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_consensus::Options;
 
 use self::rules::{Copy, Rules};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_consensus::Options;
 use zke_handle::Habit;
 

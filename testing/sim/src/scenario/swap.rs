@@ -16,7 +16,7 @@ use std::ops::Range;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_consensus::{Configured, HandBack, Options};
 use zke_wire::Role;
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_client::{Reply, new_session, same_session};
 use zke_sim::connection::Connection;
 use zke_sim::world::End;

@@ -32,7 +32,7 @@ use std::time::Duration;
 use futures::future::{Either, join_all, select};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot;
 use zke_consensus::{Role, Serving};
 use zke_sim::world::End;

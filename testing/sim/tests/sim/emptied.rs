@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_consensus::Options;
 use zke_sim::commands::{begin, create};
 use zke_sim::random::{Crowd, judged};
@@ -84,7 +84,7 @@ async fn disturb(world: &World, mut random: StdRng) {
 /// Creates nodes through all members, and records those that their member has applied. Never returns.
 async fn write(world: &World, acknowledged: &mut Vec<String>) {
     let mut pending = Vec::new();
-    for number in 0.. {
+    for number in 0..usize::MAX {
         let member = number % world.machines();
         if world.serves(member) {
             let path = format!("/{number}");

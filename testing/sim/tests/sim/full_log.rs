@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_consensus::Options;
 use zke_sim::World;
 use zke_sim::commands::{create, create_with};

@@ -4,7 +4,7 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_backups::log::Record;
 use zke_backups::replay::Cursor;
 use zke_backups::{Error, Moment};

@@ -1,7 +1,7 @@
 //! Faults of client connections, at one end or at both.
 
 use anyhow::Result;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::network::Side;
 use crate::scene::Scene;

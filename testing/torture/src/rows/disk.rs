@@ -1,7 +1,7 @@
 //! Disks whose flushes fail or are slow. strace changes the system call of a real process.
 
 use anyhow::{Context, Result, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use zke_kit::strace::Tracer;
 
 use crate::scene::Scene;

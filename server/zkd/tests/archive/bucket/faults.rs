@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{env, thread};
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_kit::process::Running;
 use zke_kit::stores::Store;
 

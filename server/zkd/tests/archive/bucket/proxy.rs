@@ -97,7 +97,11 @@ impl Proxy {
     pub fn with_tls(answer: impl FnMut(Message) -> Option<Message> + Send + 'static) -> (Proxy, String) {
         let ca = Certified::ca();
         let leaf = ca.issue(for_hosts(&["127.0.0.1"]));
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config =
+            ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_no_client_auth();
         let config = Arc::new(config.with_single_cert(vec![leaf.der().clone()], leaf.key_der()).unwrap());
         let secure = move |stream| StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
         (Proxy::listen("https", ANY_PORT, secure, answer), ca.pem())

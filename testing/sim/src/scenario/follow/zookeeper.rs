@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use zke_tree::CopiedNode;
 use zke_wire::transaction::{DIGEST_VERSION, TTL};
 use zke_wire::{Acl, Id, StoredStat, Writer, Zxid, perms};

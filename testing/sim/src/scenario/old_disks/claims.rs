@@ -2,7 +2,7 @@
 //!
 //! The copies first meet only members that lack a write. Together they are a majority.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 
 use super::{NOTE_MS, RETURN_MS, SETTLE_DEADLINE, Story, rules};

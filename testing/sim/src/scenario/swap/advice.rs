@@ -4,7 +4,7 @@
 
 use std::mem;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::TICKS_MAX;
 use super::folder::Folder;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use zke_consensus::swap_verdict::{self, RunningZooKeeper, Settings};
 use zke_consensus::{AsyncRuntime as _, Condition, InitialServer, Swap};
 use zke_sim_runtime::SimRuntime;
