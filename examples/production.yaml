@@ -36,11 +36,10 @@ spec:
     podMonitor: {enabled: true}
   updatePolicy:
     snapshotBefore: VersionChange
-  # Without volumes, the ensemble starts from its latest backup. Keep this destination equal to that of the schedule.
+  # Without volumes, the ensemble starts from its latest backup and the archived log. Keep this destination equal to
+  # that of the schedule.
   bootstrap:
     restore:
-      # Also replays the archived log. Without this, a rebuild loses the writes after the last backup.
-      until: latest
       latest:
         # For the first start only. After the first backup, change it to Fail: otherwise a rebuild that finds no
         # backup, for example because of a wrong bucket, starts with an empty tree.

@@ -5,6 +5,7 @@ use clap::Args;
 use serde_json::Value;
 use zke_api::ZkBackupSchedule;
 use zke_backups::log::{Chain, list_ends};
+use zke_backups::replay::log_after;
 use zke_backups::{Listed, Location, is_archive};
 
 use super::address::Address;
@@ -75,6 +76,19 @@ impl Destination {
         let access = self.bucket.without_encryption_secret().access(place, &location, None).await?;
         let backups = backups.to_vec();
         blocking(move || Ok(list_ends(&location, &access, &backups)?)).await
+    }
+
+    /// See [`log_after`].
+    pub async fn log_after(
+        &self,
+        place: &ConnectOptions,
+        all: &[Listed],
+        latest: &Listed,
+    ) -> Result<Option<i64>> {
+        let Address::Direct(location) = self.address.clone() else { return Ok(None) };
+        let access = self.bucket.without_encryption_secret().access(place, &location, None).await?;
+        let (all, latest) = (all.to_vec(), latest.clone());
+        blocking(move || Ok(log_after(&location, &access, &all, &latest))).await
     }
 
     async fn read(&self, place: &ConnectOptions, claim: &ClaimOptions, checks: bool) -> Result<Vec<Listed>> {

@@ -1,24 +1,11 @@
 //! Compares the protection that data had with the one that a backup or a restore gives it. Pure.
 
 use serde_json::Value;
-
-/// Returns the protections in the spec of an ensemble.
-pub fn of(spec: &Value) -> Vec<&'static str> {
-    let (mode, auth) = (&spec["tls"]["client"]["mode"], &spec["auth"]);
-    let all = [
-        ("TLS", mode == "Optional" || mode == "Required"),
-        ("the refusal of plain text", mode == "Required"),
-        ("required logins", auth["requireAuthentication"] == true),
-        ("required client certificates", auth["requireClientCert"] == true),
-    ];
-    all.into_iter().filter_map(|(name, has)| has.then_some(name)).collect()
-}
+use zke_report::Protection;
 
 /// Returns a warning if the ensemble `name` with the spec `has` lacks a protection of the spec `had`.
 pub fn of_restore(had: &Value, has: &Value, name: &str) -> Option<String> {
-    let mut lost: Vec<_> = of(had).into_iter().filter(|protection| !of(has).contains(protection)).collect();
-    let checks_acls = |spec: &Value| !spec.is_null() && spec["auth"]["enforceAcl"] != false;
-    lost.extend((checks_acls(had) && !checks_acls(has)).then_some("the check of ACLs"));
+    let lost = Protection::of(had).lost_in(Protection::of(has));
     (!lost.is_empty()).then(|| {
         format!(
             "the data gets less protection than it had: {name} lacks {}. To keep that protection, set \
@@ -33,7 +20,8 @@ pub fn of_backup(destination: &Value, others: &[Value], spec: &Value) -> Vec<Str
     if !destination["encryption"].is_null() {
         return Vec::new();
     }
-    let (mut warnings, is_secured) = (Vec::new(), !of(spec).is_empty());
+    let protections = Protection::of(spec).names();
+    let (mut warnings, is_secured) = (Vec::new(), !protections.is_empty());
     if let Some(secret) = others.iter().find_map(|other| other["encryption"]["secretRef"]["name"].as_str()) {
         warnings.push(format!(
             "the new backup is not encrypted, unlike other backups of this ensemble: add --encryption-secret {secret}"
@@ -41,7 +29,7 @@ pub fn of_backup(destination: &Value, others: &[Value], spec: &Value) -> Vec<Str
     } else if is_secured {
         warnings.push(format!(
             "the new backup is not encrypted, although the ensemble protects its data with {}: add --encryption-secret",
-            of(spec).join(", ")
+            protections.join(", ")
         ));
     }
     if uses_tls(destination) == Some(false)

@@ -19,11 +19,14 @@ use anyhow::Result;
 use clap::{ArgGroup, Args};
 use kube::api::DynamicObject;
 use serde_json::Value;
-use zke_backups::Moment;
+use zke_api::UNTIL_BACKUP;
+use zke_backups::{Moment, is_archive};
+use zke_report::Protection;
 
 use self::origin::{Origin, Scheduled};
-use super::{Wait, data_dir, done, protection, zkd};
+use super::{Wait, data_dir, done, zkd};
 use crate::backups::address::Address;
+use crate::backups::archive::is_object_name;
 use crate::backups::bucket::BucketOptions;
 use crate::backups::claim::ClaimOptions;
 use crate::common_args::moment;
@@ -32,19 +35,23 @@ use crate::output::{self, Format};
 use crate::reach::ConnectOptions;
 
 #[derive(Args)]
-#[command(group = ArgGroup::new("choice").args(["latest", "until"]).multiple(true))]
+#[command(group = ArgGroup::new("choice").args(["latest", "end"]).multiple(true))]
 pub struct Restore {
     /// The ZkBackup, the URL of an archive, or pvc://CLAIM/PATH. Outside Kubernetes: a file or a URL, with --data-dir for
     /// an empty directory
     #[arg(required_unless_present = "choice")]
     backup: Option<String>,
-    /// Restore the newest backup, except safety backups. BACKUP is then a destination [default: that of the schedule or
-    /// the last backup]
+    /// Restore the newest backup, and the archived log after it. BACKUP is then a destination [default: that of the
+    /// schedule or the last backup]
     #[arg(long)]
     latest: bool,
-    /// Replay the archived log to this moment: a time with its zone, '10m ago', a zxid, 'before ZXID' or latest. BACKUP
-    /// is then a destination, or any backup of the wanted history [default: the destination of the schedule]
-    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    /// Replay the archived log to this moment: a time with its zone, '10m ago', a zxid, 'before ZXID' or latest. With
+    /// the value backup, replay nothing. BACKUP is then a destination, or any backup of the wanted history [default: the
+    /// destination of the schedule]
+    #[arg(long = "until", value_name = "MOMENT", value_parser = end)]
+    end: Option<End>,
+    /// The end of the replay, if there is one.
+    #[arg(skip)]
     until: Option<Moment>,
     /// The source of --until, if no other one is named.
     #[arg(skip)]
@@ -70,6 +77,17 @@ pub struct Restore {
     bucket: BucketOptions,
     #[command(flatten)]
     claim: ClaimOptions,
+}
+
+/// The value of --until.
+#[derive(Clone, Copy, PartialEq)]
+enum End {
+    Backup,
+    Moment(Moment),
+}
+
+fn end(text: &str) -> Result<End, String> {
+    if text == UNTIL_BACKUP { Ok(End::Backup) } else { moment(text).map(End::Moment) }
 }
 
 #[derive(Args)]
@@ -128,9 +146,15 @@ struct Subtree {
 }
 
 pub async fn run(place: &ConnectOptions, mut asked: Restore, format: Format) -> Result<()> {
-    match asked.until {
-        Some(until) if place.is_kubernetes() => until::choose(place, &mut asked, until).await?,
-        None if asked.latest => latest::choose(place, &mut asked).await?,
+    let names_one = is_archive(asked.backup()) || place.is_kubernetes() && is_object_name(asked.backup());
+    match asked.end {
+        Some(End::Moment(until)) => {
+            asked.until = Some(until);
+            if place.is_kubernetes() {
+                until::choose(place, &mut asked, until).await?;
+            }
+        }
+        end if asked.latest || end.is_some() && !names_one => latest::choose(place, &mut asked).await?,
         _ => {}
     }
     let asked = &asked;
@@ -189,14 +213,17 @@ impl Restore {
         let (temporary, sha256, record, epoch) = match self.until {
             Some(until) => {
                 let until::Replayed { file, sha256, record, epoch } =
-                    until::replay(place, self, until).await?;
+                    until::replay(place, self, until).await.map_err(|error| match until {
+                        Moment::Latest => latest::with_advice(&error),
+                        _ => error,
+                    })?;
                 (Some(file), Some(sha256), record, self.subtree.path.is_none().then_some(epoch))
             }
             // If the archive cannot be read, zkd reports that.
             None => (None, self.sha256.clone(), self.record(place, &origin).await.unwrap_or_default(), None),
         };
         let archive = temporary.as_ref().map_or(self.backup().as_ref(), |file| file.path());
-        let had = protection::of(&record["spec"]);
+        let had = Protection::of(&record["spec"]).names();
         if !had.is_empty() {
             output::warn(&format!(
                 "the data was protected with {}. A restore changes no settings: check that the zoo.cfg has them",

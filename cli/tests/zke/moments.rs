@@ -109,7 +109,9 @@ fn store_a_result(shell: &Shell) -> Result<()> {
         ),
         &["newer"],
     )?;
-    shell.expect("zke restore $TO --latest --path /app --dry-run", &["second.zks.age"])?;
+    shell.expect("zke restore $TO --latest --path /app", &["--until backup", "[exit 2]"])?;
+    shell.expect("zke restore $TO --latest --until backup --path /app --dry-run", &["second.zks.age"])?;
+    shell.expect("command zke restore $TO --latest --data-dir newest", &["replayed until", "restored"])?;
     let listed = shell.json("zke backups $TO")?;
     assert_eq!(json!([listed[2]["url"], listed[2]["purpose"]]), json!([url, "Replay"]));
     shell.expect(&format!("zkd verify {} --replay", listed[1]["url"]), &["; replayed"])?;
@@ -142,6 +144,11 @@ fn a_deletion_is_found_in_the_history_and_undone() -> Result<()> {
     ] {
         ensure!(!shell.expect(command, &["damaged", "[exit 1]"])?.contains("/app"));
     }
+    shell.expect(
+        "command zke restore d --latest --data-dir alone",
+        &["damaged", "--until backup", "[exit 1]"],
+    )?;
+    shell.expect("command zke restore d --until backup --data-dir alone", &["second.zks.age", "restored"])?;
     ensure!(!shell.run("ls d/*")?.contains("bad.zks"));
     undo(&shell)?;
     store_a_result(&shell)

@@ -1,6 +1,6 @@
 //! Installs `charts/zke` with values files that were written for Bitnami's chart.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::Ensemble;
@@ -412,16 +412,20 @@ fn the_first_backup_of_the_chart_ends_helms_wait_and_survives_the_release() -> R
     let scenario = Scenario::under("chart-backup", Rules::for_ensembles(&[1]))?;
     let run = |program: &str, words: &str| typed(&scenario, &format!("{program} -n chart-backup {words}"));
     let install = format!(
-        "install shop charts/zke {} --set backup.enabled=true,persistence.enabled=false --wait",
+        "install shop charts/zke {} --set backup.enabled=true,persistence.enabled=false",
         scenario.chart_values()
     );
-    run("helm", &install)?;
+    run("helm", &format!("{install} --wait"))?;
     run("kubectl", "wait --for=condition=Ready zkb --all --timeout=3m")?;
     run("helm", "uninstall shop --wait --cascade foreground")?;
 
-    let backup = scenario.json("get zkb")?["items"][0]["metadata"]["name"].take();
     let claim = scenario.json("get pvc shop-zookeeper-backups")?;
     ensure!(claim["metadata"]["deletionTimestamp"].is_null(), "{claim}");
-    run("helm", &format!("{install} --set ensemble.spec.bootstrap.restore.backupRef.name={backup}"))?;
-    Ensemble::existing(&scenario, "shop-zookeeper").wait_until_ready()
+    run("helm", &install)?;
+    let ensemble = Ensemble::existing(&scenario, "shop-zookeeper");
+    let message = ensemble.wait_for_reason("Stalled", "EmptyStartRefused")?;
+    typed(&scenario, message.split('`').nth(1).context("find the patch")?)?;
+    ensemble.wait_until_ready()?;
+    assert_eq!(scenario.json("get zke shop-zookeeper")?["status"]["origin"]["source"], "Backup");
+    Ok(())
 }

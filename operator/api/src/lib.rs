@@ -102,6 +102,16 @@ pub const RESTARTED_AT_ANNOTATION: &str = "zkensemble.dev/restartedAt";
 /// request. On the Secret with the CA: the value for which it was created.
 pub const CA_ROTATED_AT_ANNOTATION: &str = "zkensemble.dev/caRotatedAt";
 
+/// On a ZkEnsemble without `bootstrap`: its uid or `always` lets it start empty beside its own backups. A uid that was
+/// copied into Git does not apply to the next ZkEnsemble of this name.
+pub const START_EMPTY_ANNOTATION: &str = "zkensemble.dev/start-empty";
+
+/// On a ZkEnsemble: the name of a ZkBackupSchedule that is created with it. It does not start empty before that exists.
+pub const SCHEDULE_ANNOTATION: &str = "zkensemble.dev/expects-schedule";
+
+/// The value of `until` that restores a backup without the archived log.
+pub const UNTIL_BACKUP: &str = "backup";
+
 /// On a StatefulSet: the ControllerRevision that keeps its pod template. Release 0.1 wrote a digest of the template
 /// instead.
 pub const TEMPLATE_ANNOTATION: &str = "zkensemble.dev/template";

@@ -147,7 +147,7 @@ fn lower_replicas(observed: &Observed, replicas: u32) -> Option<Decision> {
 /// Existing volumes win over the latest backup, and only their members can read them. So these start first, whatever the
 /// state of the destination. The claims of the chart are read while the members start, because clients are waiting.
 pub(crate) fn verify_before_start(observed: &Observed, desired: &Desired) -> Option<Decision> {
-    let comes_first = observed.chart.is_none() && (desired.latest.is_none() || observed.claims.is_empty());
+    let comes_first = observed.chart.is_none() && (desired.restore || observed.claims.is_empty());
     verify_archive(observed, desired).filter(|_| comes_first)
 }
 
@@ -159,7 +159,14 @@ fn restores(observed: &Observed, desired: &Desired) -> bool {
 /// Returns the next step until the initial data has passed its check, or is known to be empty.
 fn verify_archive(observed: &Observed, desired: &Desired) -> Option<Decision> {
     let state = match (desired.latest, observed.search) {
-        (None, _) if !desired.restore => return None,
+        (None, _) if !desired.restore => {
+            return match observed.own_backups? {
+                JobState::Absent => Some(Decision::Act(Step::CheckArchive)),
+                JobState::Waiting | JobState::Running => Some(Decision::Wait(Reason::SearchingBackups)),
+                JobState::Failed => Some(Decision::Wait(Reason::EmptyStartRefused)),
+                JobState::Succeeded => None,
+            };
+        }
         (None, _) | (_, Search::Found) => observed.archive_check,
         (Some(IfNone::StartEmpty), Search::Nothing) => return None,
         (_, Search::Absent) => JobState::Absent,

@@ -51,6 +51,9 @@ pub struct Observed {
     /// The search for the latest backup. The controller records its result together with the first voter, and reports
     /// that record from then on.
     pub search: Search,
+    /// The search for the backups of an ensemble without initial data. It has `Failed` if there are some, or if that is
+    /// unknown. `None` if the ensemble may start empty.
+    pub own_backups: Option<JobState>,
     /// The state of the Jobs that check the initial data of a new ensemble before anything else is started. Also
     /// `Absent` if servers have run on that data since the check.
     pub archive_check: JobState,

@@ -78,6 +78,10 @@ pub enum Reason {
     ArchivePending,
     /// The archive or the ZooKeeper files cannot be used.
     ArchiveRefused,
+    /// A Job looks for backups of an ensemble that would start empty.
+    SearchingBackups,
+    /// An ensemble without initial data has backups, or their destination cannot be listed.
+    EmptyStartRefused,
     /// The data is being written to the first member's disk.
     Restoring,
     /// The data is good, but could not be written to the disk.
@@ -165,6 +169,8 @@ impl Reason {
             Self::VolumesChanging { .. } => "VolumesChanging",
             Self::ArchivePending => "ArchivePending",
             Self::ArchiveRefused => "ArchiveRefused",
+            Self::SearchingBackups => "SearchingBackups",
+            Self::EmptyStartRefused => "EmptyStartRefused",
             Self::SafetyBackupStarting => "SafetyBackupStarting",
             Self::SafetyBackupPending => "SafetyBackupPending",
             Self::Restoring | Self::ReplacingData => "Restoring",
@@ -215,6 +221,7 @@ impl Reason {
                 | Self::NoSurvivor
                 | Self::VersionTooOld { .. }
                 | Self::ArchiveRefused
+                | Self::EmptyStartRefused
                 | Self::RestoreFailed
                 | Self::ReplacingDataFailed
                 | Self::SourceChanged
@@ -429,6 +436,11 @@ impl fmt::Display for Reason {
                 .write_str("the operator checks the data of spec.bootstrap before it starts the ensemble"),
             Self::ArchiveRefused => formatter
                 .write_str("the data of spec.bootstrap cannot be used, so the ensemble has not begun"),
+            Self::SearchingBackups => formatter
+                .write_str("the operator looks for backups of this ensemble before it starts it empty"),
+            Self::EmptyStartRefused => {
+                formatter.write_str("the ensemble has not begun, because it would start empty")
+            }
             Self::Restoring => formatter.write_str(
                 "waiting for the data of spec.bootstrap to be copied to the first member's volume",
             ),

@@ -221,6 +221,21 @@ impl<'a> Tree<'a> {
     }
 }
 
+/// Returns the time up to which the archived log may have writes that `backup` lacks. It is the latest backup of its
+/// ensemble in `listing`. A log that cannot be listed may have writes up to now: a replay then reports the cause.
+pub fn log_after(
+    destination: &Location,
+    access: &Access,
+    listing: &[Listed],
+    backup: &Listed,
+) -> Option<i64> {
+    let now_ms = Timestamp::now().as_millisecond();
+    let end = LogStore::open(destination, access).and_then(|store| store.chains()).and_then(|chains| {
+        Ok(Timeline::new(listing, &chains, backup.owner(), None, now_ms)?.end_after(backup))
+    });
+    end.unwrap_or(Some(now_ms))
+}
+
 /// Returns the destination, and the path below it if `location` is an archive.
 pub fn split(location: &Location) -> Result<(Location, Option<String>), Error> {
     let text = location.to_string();

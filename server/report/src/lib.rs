@@ -3,6 +3,7 @@
 //! The three programs may have different versions. So a reader tolerates missing and unknown fields, and unknown reasons.
 
 mod artifact;
+mod protection;
 mod reason;
 mod subtree;
 mod survey;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use self::artifact::{Artifact, Replayed};
+pub use self::protection::Protection;
 pub use self::reason::Reason;
 pub use self::subtree::Subtree;
 pub use self::survey::{Period, Prospect, Rebuild, Survey};
@@ -55,6 +57,9 @@ pub struct Report {
     pub survey: Option<Box<Survey>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member_data: Option<MemberData>,
+    /// The protection in the spec that a verified archive has recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protection: Option<Protection>,
     /// A doubt about the settings that did not stop the command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -106,7 +111,7 @@ pub struct Latest {
     pub found: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_ms: Option<i64>,
-    /// The end of the archived log, if that has later entries.
+    /// The time up to which the archived log may have later writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_until_ms: Option<i64>,
 }

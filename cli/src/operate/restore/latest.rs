@@ -1,21 +1,22 @@
-//! `restore --latest`: replaces a destination by its newest backup, with the rules of `bootstrap.restore.latest`.
+//! `restore --latest`: replaces a destination by its newest data, with the rules of `bootstrap.restore.latest`.
 
 use std::collections::BTreeSet;
 
-use anyhow::Result;
+use anyhow::{Error, Result};
 use jiff::Timestamp;
-use zke_backups::{Listed, is_archive};
+use zke_backups::{Listed, Moment, is_archive};
 
 use super::Restore;
 use crate::backups::archive::is_object_name;
 use crate::backups::destination::Destination;
-use crate::exit::Exit;
+use crate::backups::log::log_destination;
+use crate::exit::{Exit, sentence};
 use crate::operate::backup::usual_destination;
 use crate::output;
 use crate::reach::cluster::Cluster;
 use crate::reach::{ConnectOptions, Deployment};
 
-/// Makes `asked` name one archive, with its checksum and the settings of its destination.
+/// Makes `asked` name one archive with the settings of its destination, and the moment `latest` if the log has more.
 pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {
     if is_archive(asked.backup()) {
         return Err(Exit::Usage
@@ -60,9 +61,35 @@ pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {
         "the latest backup of {ensemble} is {archive}: {} old{znodes}",
         output::age(age_ms)
     ));
-    (asked.backup, asked.sha256, asked.bucket) =
-        (Some(archive), latest.sha256().map(str::to_owned), destination.bucket);
+    let log_end_ms = match asked.end {
+        Some(_) => None,
+        None => destination.log_after(place, &listing, latest).await?,
+    };
+    match log_end_ms {
+        None => asked.sha256 = latest.sha256().map(str::to_owned),
+        Some(end_ms) if asked.whole.in_place || asked.subtree.path.is_some() => {
+            return Err(Exit::Usage.because(format!(
+                "nothing was restored, because the archived log may continue this backup until {}, and would repeat a \
+                 mistake that you want to undo. Add --until with a moment before the mistake, --until backup for the \
+                 backup alone, or --until latest for all archived writes",
+                Moment::Time(end_ms)
+            )));
+        }
+        Some(_) => asked.until = Some(Moment::Latest),
+    }
+    (asked.backup, asked.bucket) = (Some(archive), destination.bucket);
     Ok(())
+}
+
+/// Adds the way on to the failure of a replay to the end of the log.
+pub fn with_advice(error: &Error) -> Error {
+    match Exit::of(error) {
+        code @ (Exit::Interrupted | Exit::Usage) => code.because(sentence(error)),
+        code => code.because(format!(
+            "{}. For the latest backup without the log, use --until backup",
+            sentence(error)
+        )),
+    }
 }
 
 fn choice(owners: &[String]) -> String {
@@ -102,7 +129,13 @@ async fn find(place: &ConnectOptions, asked: &Restore) -> Result<(Destination, O
     };
     let destination = match address {
         Some(address) => Destination::named(&address, &asked.bucket)?,
-        None => Destination::stored(usual_destination(&managed).await?.ok_or_else(unknown)?, &asked.bucket)?,
+        None => {
+            let stored = match log_destination(&managed).await {
+                Err(error) if Exit::of(&error) == Exit::NotFound => usual_destination(&managed).await?,
+                archived => Some(archived?),
+            };
+            Destination::stored(stored.ok_or_else(unknown)?, &asked.bucket)?
+        }
     };
     Ok((destination, own(&managed.name)))
 }

@@ -63,6 +63,9 @@ impl Restore {
         if let Some(until) = self.until {
             source["until"] = until.to_string().into();
         }
+        if self.new.accept_insecure {
+            source["acceptInsecure"] = true.into();
+        }
         Ok(source)
     }
 

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::schema::name;
 use crate::{Destination, StoredArchive, ZkEnsembleStatus};
 
-/// The newest backup at a destination, except safety backups. Existing volumes with data are used instead. This field
-/// can be added to or changed in a running ensemble, where it touches no data.
+/// The newest backup at a destination, except safety backups, and the archived log after it. Existing volumes with data
+/// are used instead. This field can be added to or changed in a running ensemble, where it touches no data.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Latest {

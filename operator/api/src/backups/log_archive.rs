@@ -85,20 +85,20 @@ pub(crate) fn until_schema(_: &mut SchemaGenerator) -> Schema {
         "type": "string",
         "maxLength": 64,
         "x-kubernetes-validations": [{
-            "rule": format!("self.matches('{TIME}') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|0x[0-9a-fA-F]{{1,16}})$')"),
-            "message": "until must be a time with its zone, such as 2027-01-15T08:30:00Z, a zxid such as \"0x100000042\", or latest. Only zke accepts relative times such as \"10m ago\"",
+            "rule": format!("self.matches('{TIME}') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|backup|0x[0-9a-fA-F]{{1,16}})$')"),
+            "message": "until must be a time with its zone, such as 2027-01-15T08:30:00Z, a zxid such as \"0x100000042\", latest, or backup. Only zke accepts relative times such as \"10m ago\"",
         }],
     })
 }
 
 /// The rule for an object with the field `until`. `is_on_claim` is the condition that its source is a claim.
 pub(crate) fn bucket_rule(is_on_claim: &str) -> Rule {
-    Rule::new(format!("!has(self.until) || !({is_on_claim})"))
+    Rule::new(format!("!has(self.until) || self.until == 'backup' || !({is_on_claim})"))
         .message("until needs the archived log, which is only stored in buckets: restore from a bucket, or remove until")
 }
 
 /// The rule for an object with the fields of a [`crate::Restore`].
 pub(crate) fn checksum_rule() -> Rule {
-    Rule::new("!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))")
+    Rule::new("!has(self.until) || self.until == 'backup' || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))")
         .message("with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256")
 }

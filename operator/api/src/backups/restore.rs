@@ -52,6 +52,8 @@ use crate::{Destination, Duration, EnsembleRef, Replayed, Restore, StoredArchive
 #[x_kube(
     validation = Rule::new("[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])")
         .message("restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and gcs, or only until"),
+    validation = Rule::new("!has(self.until) || self.until != 'backup'")
+        .message("a ZkRestore restores exactly the backup that it names: name a backup, and remove until"),
     validation = backup_name_rule(),
     validation = log_archive::bucket_rule("has(self.persistentVolumeClaim)"),
     validation = log_archive::checksum_rule(),

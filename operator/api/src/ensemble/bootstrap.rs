@@ -70,6 +70,10 @@ pub struct BootstrapRestore {
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<Latest>,
+
+    /// Start even if spec.tls and spec.auth protect the data less than those of the ensemble that was backed up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_insecure: bool,
 }
 
 /// One archive: a ZkBackup, or a file on a volume claim or in a bucket.
@@ -99,6 +103,7 @@ pub struct Restore {
 
     /// Restores this moment from the archived log: a time with its zone, a zxid in quotes, or latest. A named backup then
     /// only selects the destination and the ensembleID. A ZkRestore needs none: it uses the schedule with spec.log.
+    /// With the field latest, the default is the end of the log, and the value backup restores the backup alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "log_archive::until_schema")]
     pub until: Option<String>,

@@ -7,6 +7,7 @@ pub mod in_place;
 mod jobs;
 mod latest;
 mod moment;
+mod own_backups;
 mod safety_backup;
 mod source;
 
@@ -26,6 +27,7 @@ use zke_api::{
 };
 use zke_plan::backup::JobState as OfJob;
 use zke_plan::{EnsembleId, JobState, MemberId};
+use zke_report::Protection;
 
 use crate::ensemble::claims::capacity;
 pub use crate::ensemble::initial_data::chart::Sets;
@@ -84,6 +86,10 @@ pub struct Restoration {
     pub latest: LatestBackup,
     /// The result of the replay, until the status has it.
     pub replayed: Option<ChosenBackup>,
+    /// The state of the search for the backups of an ensemble without `spec.bootstrap`. `None` if it may start empty.
+    pub own_backups: Option<JobState>,
+    /// The protection that the named ZkBackup has recorded. For 0.6.0: its check does not report the protection.
+    recorded: Option<Protection>,
     /// The Job that must replay before anything can be checked.
     next_replay: Option<Box<Job>>,
     /// The data that must be checked before anything is started, by Job name.
@@ -113,8 +119,7 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Observes the data and the Jobs. Does nothing unless the ensemble is to begin with data and has not served
-    /// clients.
+    /// Observes the data and the Jobs. Does nothing after the ensemble has served clients.
     pub async fn read(
         client: &Client,
         ensemble: &Ensemble,
@@ -122,14 +127,14 @@ impl Restoration {
         target: Option<String>,
         sets: Sets<'_>,
     ) -> Result<Self, Error> {
-        let Some(bootstrap) = ensemble.initial_data() else { return Ok(Self::default()) };
         if ensemble.is_initialized() {
             return Ok(Self::default());
         }
-        let jobs = jobs_of(client, ensemble).await?;
-        for job in jobs.values() {
-            ensemble.must_own("Job", &job.metadata, None)?;
+        if ensemble.spec.bootstrap.is_none() && seed.is_none() {
+            return Box::pin(Self::before_empty_start(client, ensemble)).await;
         }
+        let Some(bootstrap) = ensemble.initial_data() else { return Ok(Self::default()) };
+        let jobs = own_jobs(client, ensemble).await?;
         let created = seed.and_then(|seed| jobs.get(&ensemble.names.restore_job(seed)));
         let retries = ensemble.latest().is_some() || bootstrap.chart.is_some();
         let given_up =
@@ -179,7 +184,7 @@ impl Restoration {
                     self.repeat_failed_check(ensemble, jobs);
                 }
                 if self.check == JobState::Succeeded {
-                    self.choose(jobs, findings);
+                    self.choose(ensemble, jobs, findings);
                 }
             }
             ArchiveLookup::Changing(message) => {
@@ -214,6 +219,8 @@ impl Restoration {
     ) -> Result<Option<(Source, ArchiveLookup)>, Error> {
         let Some(latest) = ensemble.latest() else {
             let backup = named_backup(client, ensemble, bootstrap).await?;
+            let record = backup.as_ref().and_then(ZkBackup::recorded_spec);
+            self.recorded = record.map(|record| Protection::of(&json!(record.spec)));
             let source = Source::of(bootstrap, backup.as_ref()).until(ensemble.until());
             let named = bootstrap.restore.as_ref().and_then(|it| it.named.resolve(backup.as_ref()).ok());
             if let Some((archive, until)) = named.zip(ensemble.until()) {
@@ -231,7 +238,8 @@ impl Restoration {
             return Ok(None);
         };
         let archive = latest.archive(chosen);
-        let found = match ensemble.until() {
+        let has_more = self.latest.log_has_more && !ensemble.skips_log();
+        let found = match ensemble.until().or(has_more.then_some("latest")) {
             Some(until) => Box::pin(self.replay(client, ensemble, archive.clone(), until, jobs)).await?,
             None => to_check(client, ensemble, archive.clone(), Some(&chosen.ensemble_id)).await?,
         };
@@ -296,19 +304,28 @@ impl Restoration {
 
     /// Chooses the data after everything was checked. Of several ZooKeeper servers, the most advanced one has every
     /// write that was confirmed to a client.
-    fn choose(&mut self, jobs: &BTreeMap<String, Job>, findings: &BTreeMap<String, Finding>) {
+    fn choose(
+        &mut self,
+        ensemble: &Ensemble,
+        jobs: &BTreeMap<String, Job>,
+        findings: &BTreeMap<String, Finding>,
+    ) {
         let mut servers = Vec::new();
         for (name, data) in &self.checks {
-            let Files::ZooKeeper(_) = data.files else {
-                self.data = Some(data.clone());
-                return;
-            };
-            let position = match findings.get(name) {
-                Some(Finding::Passed(Some(report))) => outcome::position(report),
+            let report = match findings.get(name) {
+                Some(Finding::Passed(report)) => report.as_deref(),
                 _ => None,
             };
+            if let (Files::Archive(_), Some(report)) = (&data.files, report) {
+                match lost_protection(ensemble, report.protection.or(self.recorded).unwrap_or_default()) {
+                    Some(message) => (self.check, self.check_message) = (JobState::Failed, Some(message)),
+                    None => self.data = Some(data.clone()),
+                }
+                return;
+            }
+            let position = report.and_then(outcome::position);
             let Some(position) = position else {
-                // The report was lost with its pod, for example because the node was removed. The claim is therefore
+                // The report was lost with its pod, for example because the node was removed. The data is therefore
                 // checked again.
                 self.outdated = jobs.get(name).into_iter().cloned().collect();
                 self.check = JobState::Absent;
@@ -375,6 +392,19 @@ impl Files {
             }
         }
     }
+}
+
+/// Returns why the spec must not get data that `had` this protection. `None` if it may.
+fn lost_protection(ensemble: &Ensemble, had: Protection) -> Option<String> {
+    let lost = had.lost_in(Protection::of(&json!(ensemble.spec)));
+    let is_accepted = ensemble.restore().is_some_and(|restore| restore.accept_insecure);
+    (!lost.is_empty() && !is_accepted).then(|| {
+        format!(
+            "LessProtection: the ensemble that was backed up had {}, which this spec lacks. Set spec.tls and spec.auth \
+             as that ensemble had them. To serve the data without them, set spec.bootstrap.restore.acceptInsecure to true",
+            lost.join(", ")
+        )
+    })
 }
 
 /// Returns the name of the Job that checks these files. The pod of a Job never changes, so the name depends on the
@@ -530,6 +560,13 @@ fn epoch_of(ensemble: &serde_json::Value, ensemble_id: &str) -> Option<u32> {
     let status = ensemble.get("status")?;
     let zxid = status.get("lastZxid").filter(|_| status["ensembleID"] == ensemble_id)?.as_str()?;
     u32::try_from(read_zxid(zxid)? >> 32).ok()
+}
+
+/// Returns the Jobs of the ensemble's start. Fails if one of them belongs to another object.
+async fn own_jobs(client: &Client, ensemble: &Ensemble) -> Result<BTreeMap<String, Job>, Error> {
+    let jobs = jobs_of(client, ensemble).await?;
+    jobs.values().try_for_each(|job| ensemble.must_own("Job", &job.metadata, None))?;
+    Ok(jobs)
 }
 
 async fn jobs_of(client: &Client, ensemble: &Ensemble) -> Result<BTreeMap<String, Job>, Error> {

@@ -46,6 +46,10 @@ pub struct Ensemble {
     pub restarted_at: Option<String>,
     /// Every change of this value replaces the CA of the members' certificates.
     pub ca_rotated_at: Option<String>,
+    /// Whether the user has allowed an empty start beside the ensemble's own backups.
+    pub may_start_empty: bool,
+    /// A schedule that is created together with the ensemble.
+    pub expected_schedule: Option<String>,
     pub pod_ids: PodIds,
     pub move_leader: Option<MoveLeader>,
     pub close_connections: Option<CloseConnections>,
@@ -83,6 +87,9 @@ impl Ensemble {
         Self {
             restarted_at: annotation(RESTARTED_AT_ANNOTATION),
             ca_rotated_at: annotation(CA_ROTATED_AT_ANNOTATION),
+            may_start_empty: annotation(zke_api::START_EMPTY_ANNOTATION)
+                .is_some_and(|value| value == "always" || Some(value) == metadata.uid),
+            expected_schedule: annotation(zke_api::SCHEDULE_ANNOTATION),
             move_leader: annotation(MoveLeader::ANNOTATION).as_deref().and_then(MoveLeader::parse),
             close_connections: annotation(CloseConnections::ANNOTATION)
                 .as_deref()
@@ -148,13 +155,22 @@ impl Ensemble {
         self.spec.bootstrap.as_ref().filter(|bootstrap| bootstrap.follow.is_none())
     }
 
-    pub fn latest(&self) -> Option<&Latest> {
-        self.spec.bootstrap.as_ref()?.restore.as_ref()?.latest.as_ref()
+    pub fn restore(&self) -> Option<&zke_api::BootstrapRestore> {
+        self.spec.bootstrap.as_ref()?.restore.as_ref()
     }
 
-    /// The moment with which the ensemble begins.
+    pub fn latest(&self) -> Option<&Latest> {
+        self.restore()?.latest.as_ref()
+    }
+
+    /// The moment that the spec names for the beginning of the ensemble.
     pub fn until(&self) -> Option<&str> {
-        self.spec.bootstrap.as_ref()?.restore.as_ref()?.named.until.as_deref()
+        self.restore()?.named.until.as_deref().filter(|until| *until != zke_api::UNTIL_BACKUP)
+    }
+
+    /// Whether the spec asks for a backup without the archived log after it.
+    pub fn skips_log(&self) -> bool {
+        self.restore().is_some_and(|restore| restore.named.until.as_deref() == Some(zke_api::UNTIL_BACKUP))
     }
 
     /// Whether members mount the Secret with users and certificates for clients.

@@ -29,6 +29,19 @@ fn the_archive_is_read_before_the_first_pod() {
 }
 
 #[test]
+fn blank_disks_wait_for_the_search_for_their_own_backups() {
+    let searched = |state| {
+        restoring(|s| {
+            (s.desired.restore, s.observed.own_backups) = (false, Some(state));
+            s.operation = Some(operation(OperationKind::Bootstrap, 3));
+        })
+    };
+    searched(JobState::Absent).acts(Step::CheckArchive);
+    searched(JobState::Running).waits(Reason::SearchingBackups);
+    searched(JobState::Failed).waits(Reason::EmptyStartRefused);
+}
+
+#[test]
 fn the_first_voter_is_restored_instead_of_bootstrapped() {
     let restore = Step::Restore { ordinal: 0, member_id: member_id(0), ensemble_id: OURS };
     restoring(|_| {}).acts(restore);

@@ -51,6 +51,7 @@ impl Situation {
             put_back: false,
             refusal: None,
             full_memory: BTreeSet::new(),
+            own_backups: None,
             search: zke_plan::Search::Absent,
             archive_check: JobState::Absent,
             restore: JobState::Absent,

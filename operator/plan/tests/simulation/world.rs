@@ -301,6 +301,7 @@ impl World {
             put_back: self.stands_in().is_some(),
             refusal: None,
             full_memory: BTreeSet::new(),
+            own_backups: None,
             search: self.seen_search(),
             archive_check: self.seen_check(),
             restore: self.seen_restore(),

@@ -43,6 +43,16 @@ impl<'a> Timeline<'a> {
         Ok(plan.unwrap_or_else(|| Plan::of_backup(backup)))
     }
 
+    /// Returns the end of the log, unless the moment `latest` is known to be the tree of `backup`.
+    pub(crate) fn end_after(&self, backup: &Listed) -> Option<i64> {
+        let Ok(plan) = self.plan_latest() else {
+            let own = self.atlas.branches.iter().filter(|branch| backup.is_of(&branch.ensemble.to_string()));
+            return own.filter_map(|branch| Some(branch.seals.last()?.time_ms)).max();
+        };
+        let zxid = backup.place().map(|place| place.zxid);
+        plan.period.filter(|period| Some(period.until_zxid) != zxid).map(|period| period.until_ms)
+    }
+
     fn plan_end(&self, reach: &Reach<'a>, own: &Base<'a>) -> Option<Plan> {
         // Unless the backup is known to fit the log, a replay from it must prove that.
         let (is_known, path) = (own.fit >= Fit::Proven, &own.backup.path);

@@ -30,8 +30,8 @@ const NOTHING_VALID_FOR: SignedDuration = SignedDuration::from_mins(10);
 pub struct LatestBackup {
     pub state: Search,
     pub chosen: Option<ChosenBackup>,
-    /// The end of the archived log, if that has writes after the chosen backup. Only the Job knows it.
-    pub log_until: Option<Timestamp>,
+    /// Whether the archived log may have writes after the chosen backup.
+    pub log_has_more: bool,
     /// Why no backup is chosen.
     pub message: Option<String>,
     /// The Job to create while the state is `Absent`.
@@ -91,9 +91,8 @@ impl LatestBackup {
             Finding::Passed(report) => match report.as_deref().and_then(reported) {
                 None => return Ok(None),
                 Some(chosen @ Some(_)) => {
-                    let log_until =
-                        report.and_then(|it| Timestamp::from_millisecond(it.latest?.log_until_ms?).ok());
-                    return Ok(Some(Self { state: Search::Found, chosen, log_until, ..Self::default() }));
+                    let log_has_more = report.and_then(|it| it.latest?.log_until_ms).is_some();
+                    return Ok(Some(Self { state: Search::Found, chosen, log_has_more, ..Self::default() }));
                 }
                 Some(None) => {
                     let message = format!(

@@ -30,9 +30,14 @@ impl Restoration {
                 .await;
         }
         let said = |JobFailure { reason, message }| format!("{reason}: {message}");
+        let refused = |message: String| {
+            let advice =
+                ". For the backup without the later writes, set spec.bootstrap.restore.until to backup";
+            ArchiveLookup::Never(if until == "latest" { message + advice } else { message })
+        };
         let history = match History::of_archive(archive) {
             Ok(history) => history,
-            Err(failure) => return Ok(ArchiveLookup::Never(said(failure))),
+            Err(failure) => return Ok(refused(said(failure))),
         };
         let wanted = match keys_revision(client, &ensemble.names.namespace, &history.destination).await? {
             Ok(revision) => build(ensemble, history, until, &revision),
@@ -51,7 +56,7 @@ impl Restoration {
             }
             Progress::Lost => ArchiveLookup::Replay(Box::new(wanted)),
             Progress::Outgrown(larger) => ArchiveLookup::Replay(larger),
-            Progress::Failed(failure) => ArchiveLookup::Never(format!("{name}: {}", with_advice(&failure))),
+            Progress::Failed(failure) => refused(format!("{name}: {}", with_advice(&failure))),
             Progress::Done(replayed) => {
                 let Replayed { archive, time, zxid, ensemble_id } = *replayed;
                 let (path, sha256) = (archive.path.clone(), archive.sha256.clone().unwrap_or_default());
@@ -76,7 +81,10 @@ fn build(ensemble: &Ensemble, mut history: History, until: &str, revision: &str)
         // The moment may be before a restore, and so have another id than the latest backup.
         history.of = Timeline::Ensemble(latest.backed_up(&names.namespace, &names.name));
     }
-    let result = names.replay_job(&digest(&(&ensemble.uid, &ensemble.spec.bootstrap)));
+    // A consent that comes after the replay keeps its result.
+    let mut bootstrap = ensemble.spec.bootstrap.clone();
+    bootstrap.iter_mut().flat_map(|it| &mut it.restore).for_each(|restore| restore.accept_insecure = false);
+    let result = names.replay_job(&digest(&(&ensemble.uid, &bootstrap)));
     let pod = history.pod(ensemble, ensemble.image(), until, &result);
     history.mark(jobs::job(ensemble, names.replay_job(&digest(&(&pod, revision))), pod))
 }

@@ -82,6 +82,7 @@ impl Observation {
             put_back: template.rejection(status).is_some(),
             refusal: self.refusal.as_ref().map(|(refusal, _)| *refusal),
             search: self.restoration.latest.state,
+            own_backups: self.restoration.own_backups,
             archive_check: self.restoration.check,
             restore: self.in_place.job.unwrap_or(self.restoration.restore),
             import_unconfirmed: self.restoration.unconfirmed.is_some(),

@@ -94,7 +94,7 @@ pub fn after(
         // The operation may continue by itself, even if a person has to solve another problem.
         Decision::Wait(_) | Decision::Act(_) if in_operation => IN_OPERATION,
         // There is no watch for the claims of ZooKeeper.
-        Decision::Wait(Reason::ArchiveRefused) => return sooner(IDLE),
+        Decision::Wait(Reason::ArchiveRefused | Reason::EmptyStartRefused) => return sooner(IDLE),
         // No watch reports that a quota or a policy has changed.
         Decision::Wait(reason) if reason.needs_help() && *reason != Reason::PodRefused => sooner(STUCK),
         // If a node is down for a day, a check every two seconds is not necessary.

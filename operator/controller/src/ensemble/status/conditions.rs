@@ -358,9 +358,10 @@ impl Report<'_> {
             Reason::CanaryFailed => status.rejected.as_ref().map(|rejected| rejected.message.clone()),
             Reason::VersionTooOld { .. } => Some(too_old::advice()),
             Reason::PodRefused => self.observation.refusal.as_ref().map(|(_, why)| shortened(why)),
-            Reason::ArchivePending | Reason::ArchiveRefused => {
-                self.observation.restoration.check_message.clone()
-            }
+            Reason::ArchivePending
+            | Reason::ArchiveRefused
+            | Reason::SearchingBackups
+            | Reason::EmptyStartRefused => self.observation.restoration.check_message.clone(),
             Reason::Restoring | Reason::RestoreFailed => self.observation.restoration.restore_message.clone(),
             Reason::SafetyBackupStarting | Reason::SafetyBackupPending => {
                 self.observation.in_place.safety_backup.message.clone()

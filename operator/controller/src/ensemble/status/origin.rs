@@ -48,14 +48,8 @@ pub(super) fn next(
         ),
         (_, Some(latest), Some(backup)) => {
             let (archive, made) = (latest.archive(backup), backup.time.0);
-            let mut data =
+            let data =
                 format!("with the latest backup, {archive} of {made:.0}, which was {} old", age(made, now));
-            data.extend(observation.restoration.latest.log_until.map(|end| {
-                format!(
-                    ". The archived log had {} more, up to {end:.0}, but until was not set",
-                    age(made, end)
-                )
-            }));
             Origin { backup: Some(backup.clone()), ..origin(OriginSource::Backup, &data) }
         }
         (Some(named), ..) if named.restore.is_some() => origin(OriginSource::Backup, "with a named backup"),

@@ -59,13 +59,6 @@ fn mismatch(ensemble: &Ensemble, schedules: &[ZkBackupSchedule]) -> Option<(&'st
             own.address()
         );
         Some(("OtherDestination", message))
-    } else if archiving.is_some() && ensemble.until().is_none() {
-        let message = format!(
-            "ZkBackupSchedule {name} archives the transaction log, but spec.bootstrap.restore.latest alone \
-             restores only a backup. If you had to create this ensemble again, it would lose the writes \
-             after the last backup. Add until: latest to spec.bootstrap.restore"
-        );
-        Some(("LogNotReplayed", message))
     } else {
         let message = format!(
             "spec.bootstrap.restore.latest names another encryption key (age) than ZkBackupSchedule {name}. \

@@ -157,7 +157,7 @@ impl Question<'_> {
         });
         let Some((status, listed, check)) = check else { return unchecked("with the present Secrets") };
         let replays =
-            self.ensemble.latest().map_or(schedule.spec.log.is_some(), |_| self.ensemble.until().is_some());
+            self.ensemble.until().is_some() || schedule.spec.log.is_some() && !self.ensemble.skips_log();
         if let Some((reason, message)) = self.later_failure(status, listed, replays) {
             return Answer::Failing(reason.to_string(), message);
         }

@@ -1,7 +1,7 @@
 //! `zkd latest`: finds the latest backup of an ensemble. It writes nothing to the destination.
 
 use clap::Args;
-use zke_backups::log::{Period, list_periods};
+use zke_backups::replay::log_after;
 use zke_backups::{Location, StoreArgs};
 
 use crate::commands::report::{Artifact, Outcome, Report};
@@ -34,16 +34,8 @@ impl Latest {
             let message = format!("{destination} has no backup of {ensemble}");
             return Ok(Report { latest: Some(zke_report::Latest::default()), ..Report::succeeded(message) });
         };
-        // The backup can be restored even if the log cannot be listed.
-        let periods =
-            self.volume.may_have_log(destination).then(|| list_periods(destination, &access, &listing).ok());
-        let last =
-            periods.flatten().and_then(|periods| periods.into_iter().rfind(|period| period.is_of(ensemble)));
-        let has_more = |period: &Period| {
-            let is_same_id = chosen.ensemble_id == Some(period.ensemble_id.to_string());
-            is_same_id && chosen.artifact.as_ref().is_some_and(|artifact| period.until_index > artifact.index)
-        };
-        let log_until_ms = last.filter(has_more).map(|period| period.until_ms);
+        let may_have_log = self.volume.may_have_log(destination);
+        let log_until_ms = may_have_log.then(|| log_after(destination, &access, &listing, chosen)).flatten();
         Ok(Report {
             artifact: chosen
                 .artifact

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
+use serde_json::Value;
 use zke_backups::{Archive, Location};
 use zke_consensus::{load_archive, memory_holds, memory_limit_for, volume_bytes_min};
-use zke_report::Loaded;
+use zke_report::{Loaded, Protection};
 use zke_tree::{RestoredSize, State};
 use zke_wire::Zxid;
 
@@ -105,8 +106,10 @@ impl Verify {
         );
         message
             .extend(nodes.map(|nodes| format!("; loaded {nodes} nodes in {:.1} s", duration.as_secs_f64())));
+        let record = verified.header.spec.as_deref().and_then(|text| text.parse::<Value>().ok());
         Ok(Report {
             artifact: Some((&verified).into()),
+            protection: record.map(|record| Protection::of(&record["spec"])),
             volume_bytes_min: Some(volume_bytes_min(tree_bytes)),
             memory_bytes: Some(memory_bytes),
             loaded: nodes.map(|nodes| Loaded { nodes: nodes as u64, seconds: duration.as_secs_f64() }),

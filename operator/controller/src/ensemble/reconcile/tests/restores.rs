@@ -5,6 +5,7 @@ mod latest;
 mod log;
 mod lost_pod;
 mod moment;
+mod own_backups;
 mod recovery_point;
 mod safety_backup;
 

@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::{Cluster, FIRST_CHECK, LONG_AGO, artifact, blank, running, with_attempt};
+use super::{Cluster, ENSEMBLE, FIRST_CHECK, LONG_AGO, artifact, blank, running, with_attempt};
 
 pub const SEARCH: &str = "jobs/zk-find-latest-";
 
@@ -22,7 +22,7 @@ pub fn found() -> Value {
     json!({"result": "Succeeded", "artifact": artifact(), "latest": {"found": true, "createdMs": created_ms}})
 }
 
-fn ended(cluster: &Cluster, job: &str, type_: &str, time: &str) -> Cluster {
+pub fn ended(cluster: &Cluster, job: &str, type_: &str, time: &str) -> Cluster {
     let status = json!({"completionTime": time, "conditions": [{"type": type_, "status": "True"}]});
     cluster.with(cluster.find(job).0, json!({"status": status}))
 }
@@ -52,13 +52,20 @@ async fn the_choice_is_recorded_once_with_its_age() {
 }
 
 #[tokio::test]
-async fn the_origin_says_how_much_more_the_log_had() {
+async fn a_new_ensemble_waits_for_the_recorded_protection_or_for_consent() {
     let mut report = found();
-    report["latest"]["logUntilMs"] = json!(report["latest"]["createdMs"].as_i64().unwrap() + 3 * 3_600_000);
+    report["protection"] = json!({"logins": true, "acls": true});
     let checking = complete(&searching().await, SEARCH, &report).after(1).await;
-    let filling = complete(&checking, FIRST_CHECK, &report).after(8).await;
-    let message = filling.status()["origin"]["message"].as_str().unwrap();
-    assert!(message.contains("The archived log had 3 hours more"), "{message}");
+    let refused = complete(&checking, FIRST_CHECK, &report).after(4).await;
+    let said = refused.said(ENSEMBLE, "Stalled");
+    assert!(said.contains("had required logins, which") && said.contains("acceptInsecure"), "{said}");
+    assert_eq!(refused.count("statefulsets/"), 0);
+    for way_on in [
+        json!({"auth": {"requireAuthentication": true}}),
+        json!({"bootstrap": {"restore": {"acceptInsecure": true}}}),
+    ] {
+        assert_eq!(refused.with_spec(way_on).after(8).await.count("jobs/zk-fill-"), 1);
+    }
 }
 
 #[tokio::test]

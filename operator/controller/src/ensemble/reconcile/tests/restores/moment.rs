@@ -1,10 +1,11 @@
 //! Restores with `until`.
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::latest::{SEARCH, complete, found};
+use super::latest::{SEARCH, complete, ended, found};
 use super::log::{SCHEDULE, bucket};
-use super::{Cluster, FIRST_CHECK, RESTORE, artifact, blank, running, with_attempt};
+use super::{Cluster, ENSEMBLE, FIRST_CHECK, RESTORE, artifact, blank, running, with_attempt};
 
 const REPLAY: &str = "jobs/back-replay-";
 const FIRST_REPLAY: &str = "jobs/zk-replay-";
@@ -133,5 +134,25 @@ async fn a_new_ensemble_records_its_moment_and_never_falls_back_to_the_backup() 
         );
         let again = filling.without(FIRST_REPLAY).without("jobs/zk-fill-").without("pods/job").after(2).await;
         assert!(again.command("jobs/zk-fill-").contains(RESULT) && again.count(FIRST_REPLAY) == 0);
+    }
+}
+
+#[tokio::test]
+async fn the_latest_backup_includes_the_log_after_it() {
+    let restore = |restore: Value| json!({"bootstrap": {"restore": restore}});
+    let new = Cluster::new().with_schedule().with_spec(restore(json!({"latest": {"destination": bucket()}})));
+    let searching = new.answering(blank).after(2).await;
+    let mut continued = found();
+    continued["latest"]["logUntilMs"] = json!(7_000);
+    let replaying = complete(&searching, SEARCH, &continued).after(1).await;
+    assert!(replaying.command(FIRST_REPLAY).contains("--of=retail/zk --until latest"));
+
+    let refused = ended(&replaying, FIRST_REPLAY, "Failed", &Timestamp::now().to_string()).after(2).await;
+    let said = refused.said(ENSEMBLE, "Stalled");
+    assert!(said.contains("until to backup") && refused.count(FIRST_CHECK) == 0, "{said}");
+
+    let alone = replaying.with_spec(restore(json!({"until": "backup"})));
+    for cluster in [alone, complete(&searching, SEARCH, &found())] {
+        assert!(cluster.after(2).await.command(FIRST_CHECK).contains("s3://b/p/0a/b.zks --sha256"));
     }
 }

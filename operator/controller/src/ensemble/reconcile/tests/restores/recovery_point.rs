@@ -70,7 +70,8 @@ async fn the_point_holds_only_for_the_destination_and_the_secrets_that_were_trie
     for (cluster, expected) in [
         (good.clone(), "Known Log absent"),
         (good.with_spec(json!({"bootstrap": null})), "Known Log absent"),
-        (good.restoring(json!({"until": null})), "Known Backup LogNotReplayed"),
+        (good.restoring(json!({"until": null})), "Known Log absent"),
+        (good.restoring(json!({"until": "backup"})), "Known Backup absent"),
         (good.restoring(json!({"until": "0x1"})), "Unknown FixedSource absent"),
         (good.restoring(json!({"latest": {"ensemble": {"name": "old"}}})), "Unknown FixedSource absent"),
         (at(json!({"s3": {"prefix": "old"}})), "Unknown NotObserved OtherDestination"),
