@@ -371,6 +371,11 @@ spec:
                       sessions and their ephemeral nodes are dropped.
                     nullable: true
                     properties:
+                      accept_insecure:
+                        description: >-
+                          Start even if spec.tls and spec.auth protect the data less than those of the
+                          ensemble that was backed up.
+                        type: boolean
                       azure:
                         description: An archive in Azure Blob Storage, for which no ZkBackup exists.
                         nullable: true
@@ -595,8 +600,8 @@ spec:
                           rule: has(self.credentialsSecretRef) != has(self.serviceAccountName)
                       latest:
                         description: |-
-                          The newest backup at a destination, except safety backups. Existing volumes with data are used instead. This field
-                          can be added to or changed in a running ensemble, where it touches no data.
+                          The newest backup at a destination, except safety backups, and the archived log after it. Existing volumes with data
+                          are used instead. This field can be added to or changed in a running ensemble, where it touches no data.
                         nullable: true
                         properties:
                           destination:
@@ -1121,13 +1126,15 @@ spec:
                         description: |-
                           Restores this moment from the archived log: a time with its zone, a zxid in quotes, or latest. A named backup then
                           only selects the destination and the ensembleID. A ZkRestore needs none: it uses the schedule with spec.log.
+                          With the field latest, the default is the end of the log, and the value backup restores the backup alone.
                         maxLength: 64
                         type: string
                         x-kubernetes-validations:
                         - message: >-
                             until must be a time with its zone, such as 2027-01-15T08:30:00Z, a zxid such
-                            as "0x100000042", or latest. Only zke accepts relative times such as "10m ago"
-                          rule: "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|0x[0-9a-fA-F]{1,16})$')"
+                            as "0x100000042", latest, or backup. Only zke accepts relative times such as "10m
+                            ago"
+                          rule: "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|backup|0x[0-9a-fA-F]{1,16})$')"
                     type: object
                     x-kubernetes-validations:
                     - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure, gcs and latest"
@@ -1135,9 +1142,9 @@ spec:
                     - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
                       rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
                     - message: "until needs the archived log, which is only stored in buckets: restore from a bucket, or remove until"
-                      rule: "!has(self.until) || !(has(self.persistentVolumeClaim) || has(self.latest) && has(self.latest.destination.persistentVolumeClaim))"
+                      rule: "!has(self.until) || self.until == 'backup' || !(has(self.persistentVolumeClaim) || has(self.latest) && has(self.latest.destination.persistentVolumeClaim))"
                     - message: "with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256"
-                      rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))"
+                      rule: "!has(self.until) || self.until == 'backup' || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))"
                     - message: "the key of the latest backup is part of its destination: move encryption to latest.destination"
                       rule: "!has(self.latest) || !has(self.encryption)"
                 type: object

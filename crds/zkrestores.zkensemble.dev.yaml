@@ -833,25 +833,29 @@ spec:
                 description: |-
                   Restores this moment from the archived log: a time with its zone, a zxid in quotes, or latest. A named backup then
                   only selects the destination and the ensembleID. A ZkRestore needs none: it uses the schedule with spec.log.
+                  With the field latest, the default is the end of the log, and the value backup restores the backup alone.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
                 - message: >-
                     until must be a time with its zone, such as 2027-01-15T08:30:00Z, a zxid such
-                    as "0x100000042", or latest. Only zke accepts relative times such as "10m ago"
-                  rule: "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|0x[0-9a-fA-F]{1,16})$')"
+                    as "0x100000042", latest, or backup. Only zke accepts relative times such as "10m
+                    ago"
+                  rule: "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[-+][0-9]{2}:[0-9]{2})$') ? timestamp(self) > timestamp('1970-01-01T00:00:00Z') : self.matches('^(latest|backup|0x[0-9a-fA-F]{1,16})$')"
             required:
             - ensembleRef
             type: object
             x-kubernetes-validations:
             - message: "restore from one source: set one of backupRef, persistentVolumeClaim, s3, azure and gcs, or only until"
               rule: "[has(self.backupRef), has(self.persistentVolumeClaim), has(self.s3), has(self.azure), has(self.gcs)].filter(given, given).size() in (has(self.until) ? [0, 1] : [1])"
+            - message: "a ZkRestore restores exactly the backup that it names: name a backup, and remove until"
+              rule: "!has(self.until) || self.until != 'backup'"
             - message: "backupRef.name must be the name of a ZkBackup: at most 55 lower-case letters, digits and '-'"
               rule: "!has(self.backupRef) || (size(self.backupRef.name) <= 55 && self.backupRef.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))"
             - message: "until needs the archived log, which is only stored in buckets: restore from a bucket, or remove until"
-              rule: "!has(self.until) || !(has(self.persistentVolumeClaim))"
+              rule: "!has(self.until) || self.until == 'backup' || !(has(self.persistentVolumeClaim))"
             - message: "with until, the archive only names the destination and the ensemble, and the replay may begin at another backup: remove sha256"
-              rule: "!has(self.until) || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))"
+              rule: "!has(self.until) || self.until == 'backup' || !(has(self.s3) && has(self.s3.sha256) || has(self.azure) && has(self.azure.sha256) || has(self.gcs) && has(self.gcs.sha256))"
           status:
             default:
               observedGeneration: -1
