@@ -28,6 +28,7 @@ const COMMANDS_OF_FILE: &[(&str, &[&str])] = &[
     ("read", &["ls", "tree", "du"]),
     ("readers", &["take-over"]),
     ("request", &["restore"]),
+    ("sequence", &["import", "cp"]),
     ("session_details", &["sessions"]),
     ("shell", &["take-over"]),
     ("source", &["ls"]),

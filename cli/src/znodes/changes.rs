@@ -10,7 +10,9 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use zke_wire::{Acl, ErrorCode, Request};
 
+use super::sequence;
 use super::write::{ANY_VERSION, create, delete, limits_readers, replace_data, set_acl, set_data};
+use crate::exit::Exit;
 use crate::output;
 use crate::reach::Target;
 use crate::reach::session::{BATCH, Session, refused, request_bytes};
@@ -36,6 +38,8 @@ pub enum Action<'a> {
     },
     SetAcl(&'a [Acl]),
     Delete,
+    /// Raises the node's counter for sequential names by this number.
+    RaiseCounter(usize),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,7 +95,9 @@ impl Change<'_> {
         match self.action {
             Action::CreateParent => Phase::Parents,
             Action::SetData { next_acl, .. } if limits_readers(next_acl) => Phase::RestrictedData,
-            Action::Create { .. } | Action::SetData { .. } | Action::Delete => Phase::Nodes,
+            Action::Create { .. } | Action::SetData { .. } | Action::Delete | Action::RaiseCounter(_) => {
+                Phase::Nodes
+            }
             Action::SetAcl(_) => Phase::Acls,
         }
     }
@@ -103,6 +109,7 @@ impl Change<'_> {
             Action::SetData { data, .. } => set_data(self.path, data.clone(), ANY_VERSION),
             Action::SetAcl(acl) => set_acl(self.path, acl),
             Action::Delete => delete(self.path, ANY_VERSION),
+            Action::RaiseCounter(count) => Request::Multi { ops: sequence::raise(self.path, *count) },
         }
     }
 
@@ -113,6 +120,7 @@ impl Change<'_> {
             Action::SetData { .. } => "write",
             Action::SetAcl(_) => "set the ACL of",
             Action::Delete => "delete",
+            Action::RaiseCounter(_) => "create and delete a child to raise the sequence counter of",
         };
         format!("{verb} {}", self.path)
     }
@@ -123,6 +131,10 @@ impl Change<'_> {
             (_, None)
             | (Action::CreateParent, Some(ErrorCode::NodeExists))
             | (Action::Delete | Action::SetAcl(_), Some(ErrorCode::NoNode)) => Ok(()),
+            (Action::RaiseCounter(_), Some(code)) => {
+                let error = refused(&self.what(), code);
+                Err(Exit::of(&error).because(format!("{error}. {}", sequence::WITHOUT_COUNTERS)))
+            }
             (_, Some(code)) => Err(refused(&self.what(), code)),
         }
     }
@@ -142,7 +154,7 @@ async fn apply<'a>(session: &mut Session, changes: &[Change<'a>]) -> Result<Vec<
             _ => session.batch(batch.iter().map(Change::request)).await?,
         };
         for (change, answer) in batch.iter().zip(answers) {
-            match answer.err() {
+            match trial::first_error(answer) {
                 Some(ErrorCode::NotEmpty) => left.push(change.path),
                 error => change.judge(error)?,
             }

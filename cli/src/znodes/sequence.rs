@@ -1,7 +1,7 @@
-//! Warnings about the counters for sequential names, which a client cannot set.
+//! The counters for sequential names. A copy raises them above the numbers of the children that it copies.
 //!
-//! The counter of a parent is the number of children that were ever created. A copy therefore has a lower counter than
-//! its original if children were deleted or left out. Servers do not record whether a name was sequential.
+//! The counter of a parent is the number of children that were ever created. A client cannot set it, so it creates and
+//! deletes a child. Servers do not record whether a name was sequential.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,21 @@ use zke_wire::path::parent;
 use zke_wire::{Request, Response, Stat};
 
 use super::walk::VisitedNode;
+use super::write::{ANY_VERSION, create, delete};
+use crate::exit::Exit;
 use crate::output::{self, counted};
-use crate::reach::session::{BATCH, Session};
+use crate::reach::session::{BATCH, Session, request_bytes};
+
+pub const WITHOUT_COUNTERS: &str =
+    "With --no-counters, the znodes are copied, but new sequential names may sort before them";
 
 const DIGITS: usize = 10;
 /// The numbers from here on are more likely Unix times.
 const LIKELY_TIME: u32 = 1_000_000_000;
+/// The unused numbers that one command may skip. Each costs about 100 bytes in the log of every server.
+const GAPS_MAX: u32 = 1_000_000;
+/// The length of a multi that raises a counter. It is short, so that it delays other clients little.
+const MULTI_BYTES: usize = 4_096;
 /// The number of parents that are named. A tree of locks can have millions.
 const WARNINGS_MAX: usize = 50;
 
@@ -24,68 +33,101 @@ const WARNINGS_MAX: usize = 50;
 struct Children {
     /// The number of children that the copy creates.
     created: u32,
-    /// The highest number at the end of a name.
-    highest: Option<u32>,
+    /// The number after the highest one in their names; 0 if they have none.
+    end: u32,
 }
 
-/// Warns of the counters that an export loses, for parents with numbered children and for emptied ones.
+impl Children {
+    /// Returns by how much a copy raises a counter of `before`. It is 0 if the creates raise it far enough. Otherwise
+    /// it covers all numbers, so that no client gets one of them during the copy.
+    fn rise(&self, before: u32) -> u32 {
+        if before.saturating_add(self.created) < self.end { self.end - before } else { 0 }
+    }
+}
+
+/// Warns of the counters that are higher than those of a copy, for parents with numbered children and for emptied ones.
 pub fn warn_of_lost(found: &[VisitedNode]) {
-    let is_copied = |node: &VisitedNode| node.stat.is_some_and(|stat| stat.ephemeral_owner == 0);
-    let parents = by_parent(found.iter().map(|node| (node.path.as_str(), is_copied(node))), u32::MAX);
+    let is_copied = |node: &&VisitedNode| node.stat.is_some_and(|stat| stat.ephemeral_owner == 0);
+    let all = by_parent(found.iter().map(|node| (node.path.as_str(), false)));
+    let copied = by_parent(found.iter().filter(is_copied).map(|node| (node.path.as_str(), true)));
     let lost = found.iter().filter_map(|node| {
-        let (next, children) = (counter(node.stat?), parents.get(node.path.as_str()));
-        let copied = children.map_or(0, |children| children.created);
-        let may_be_used = children.is_none_or(|children| children.highest.is_some());
-        (may_be_used && next > copied).then_some((children.is_none(), &node.path, next, copied))
+        let (next, children) = (counter(node.stat?), all.get(node.path.as_str()));
+        let in_copy = copied.get(node.path.as_str()).map_or(0, |copied| copied.rise(0) + copied.created);
+        let may_be_used = children.is_none_or(|children| children.end > 0);
+        (may_be_used && next > in_copy).then_some((children.is_none(), &node.path, next))
     });
     let mut lost: Vec<_> = lost.collect();
     lost.sort_unstable();
-    warn(lost.into_iter().map(|(_, path, next, copied)| {
-        format!("the sequence counter of {path} is not copied: its next number is {next}, but {copied} in a new copy")
-    }));
+    for (_, path, next) in lost.iter().take(WARNINGS_MAX) {
+        output::warn(&format!(
+            "the sequence counter of {path} is not copied: a new copy uses numbers below {next} again"
+        ));
+    }
+    if lost.len() > WARNINGS_MAX {
+        let more = counted(lost.len() - WARNINGS_MAX, "other sequence counter");
+        output::warn(&format!("this also applies to {more}"));
+    }
 }
 
-/// Warns of the parents whose next number will not be above those of their children. `nodes` has each path of an import,
-/// and whether it is new.
-pub async fn warn_of_behind<'a>(
+/// Returns by how much the counter of each parent must rise before its children are copied. `nodes` has each path of an
+/// import, and whether it is new.
+pub async fn rises<'a>(
     session: &mut Session,
     nodes: impl Iterator<Item = (&'a str, bool)>,
-) -> Result<()> {
-    let parents = by_parent(nodes, LIKELY_TIME).into_iter();
-    let parents: Vec<_> = parents.filter_map(|(path, all)| Some((path, all.created, all.highest?))).collect();
-    let mut behind = Vec::new();
+) -> Result<BTreeMap<&'a str, u32>> {
+    let parents: Vec<_> = by_parent(nodes).into_iter().filter(|(_, children)| children.rise(0) > 0).collect();
+    let (mut rises, mut gaps) = (BTreeMap::new(), 0);
     for batch in parents.chunks(BATCH) {
         let requests =
-            batch.iter().map(|(path, ..)| Request::Exists { path: (*path).to_owned(), watch: false });
-        for (&(path, created, highest), answer) in batch.iter().zip(session.batch(requests).await?) {
-            let before = if let Ok(Response::Stat(stat)) = answer { counter(stat) } else { 0 };
-            let next = before.saturating_add(created);
-            behind.extend((next <= highest).then_some((path, next, highest)));
+            batch.iter().map(|(path, _)| Request::Exists { path: (*path).to_owned(), watch: false });
+        for ((path, children), answer) in batch.iter().zip(session.batch(requests).await?) {
+            let rise = children.rise(if let Ok(Response::Stat(stat)) = answer { counter(stat) } else { 0 });
+            gaps += rise.saturating_sub(children.created);
+            if gaps > GAPS_MAX {
+                return Err(Exit::Conflict.because(format!(
+                    "nothing was written, because the sequence counter of {path} must rise to {}, and one command \
+                     skips at most {GAPS_MAX} unused numbers. {WITHOUT_COUNTERS}. zke restore --path restores counters \
+                     of any size from a backup",
+                    children.end
+                )));
+            }
+            rises.insert(*path, rise);
         }
     }
-    warn(behind.into_iter().map(|(path, next, highest)| {
-        format!(
-            "the sequence counter of {path} will be {next}, but a child has the number {highest}: new sequential names \
-             would sort before it, or exist already. To advance the counter, create and delete {} under {path}",
-            counted(highest + 1 - next, "new znode")
-        )
-    }));
-    Ok(())
+    Ok(rises)
 }
 
-/// Groups paths by their parent. Ignores the numbers from `number_end` on.
-fn by_parent<'a>(
-    nodes: impl Iterator<Item = (&'a str, bool)>,
-    number_end: u32,
-) -> BTreeMap<&'a str, Children> {
+/// Divides a rise into the arguments of [`raise`].
+pub fn steps(parent: &str, rise: u32) -> impl Iterator<Item = usize> {
+    let (rise, step) =
+        (rise as usize, MULTI_BYTES / request_bytes(&Request::Multi { ops: raise(parent, 1) }));
+    let step = step.max(1);
+    (0..rise).step_by(step).map(move |done| step.min(rise - done))
+}
+
+/// Returns the operations of a multi that raises a counter by `count`. No reader sees the child.
+pub fn raise(parent: &str, count: usize) -> Vec<Request> {
+    let child = format!("{}/zke-counter", parent.trim_end_matches('/'));
+    (0..count).flat_map(|_| [create(&child, None, Vec::new()), delete(&child, ANY_VERSION)]).collect()
+}
+
+fn by_parent<'a>(nodes: impl Iterator<Item = (&'a str, bool)>) -> BTreeMap<&'a str, Children> {
     let mut parents = BTreeMap::<_, Children>::new();
     for (path, is_created) in nodes {
         let Some(parent) = parent(path) else { continue };
         let children = parents.entry(parent).or_default();
         children.created += u32::from(is_created);
-        children.highest = children.highest.max(number(path).filter(|number| *number < number_end));
+        children.end = children.end.max(likely_number(path).map_or(0, |number| number + 1));
     }
     parents
+}
+
+/// Like [`number`], without times and ids. One UUID in a thousand ends with a number below [`LIKELY_TIME`], so a high
+/// number does not count if it is the end of a longer hexadecimal word.
+fn likely_number(path: &str) -> Option<u32> {
+    let word = path.rsplit(|letter: char| !letter.is_alphanumeric()).next()?;
+    let may_be_id = word.len() > DIGITS && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    number(word).filter(|number| *number < if may_be_id { GAPS_MAX } else { LIKELY_TIME })
 }
 
 pub fn number(path: &str) -> Option<u32> {
@@ -97,10 +139,24 @@ fn counter(stat: Stat) -> u32 {
     stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2
 }
 
-fn warn(warnings: impl ExactSizeIterator<Item = String>) {
-    let more = warnings.len().saturating_sub(WARNINGS_MAX);
-    warnings.take(WARNINGS_MAX).for_each(|warning| output::note(&format!("warning: {warning}")));
-    if more > 0 {
-        output::note(&format!("warning: this also applies to {}", counted(more, "other sequence counter")));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_and_ids_are_not_taken_for_sequence_numbers() {
+        for (name, expected) in [
+            ("0000000007", Some(7)),
+            ("item-0900000000", Some(900_000_000)),
+            ("node0002000000", Some(2_000_000)),
+            // Curator's priority queue puts the priority before the number.
+            ("queue-1000000050000000007", Some(7)),
+            ("1799365102", None),
+            ("1800123456789", None),
+            ("123e4567-e89b-12d3-a456-4a0614174000", None),
+            ("+000000007", None),
+        ] {
+            assert_eq!(likely_number(&format!("/a/{name}")), expected, "{name}");
+        }
     }
 }

@@ -77,6 +77,9 @@ struct Rules {
     /// Ignore the ACLs of the source: new znodes are open to everybody
     #[arg(long)]
     no_acl: bool,
+    /// Do not raise the counters for sequential names: new names may then sort before the copied ones
+    #[arg(long)]
+    no_counters: bool,
     /// Only count the znodes, and check sizes, permissions, ACLs, parents and hard quotas
     #[arg(long)]
     dry_run: bool,
@@ -227,8 +230,16 @@ impl Rules {
         let missing = missing_parents(session, wanted.first().map_or("/", |first| &first.path)).await?;
         let mut changes: Vec<_> =
             missing.into_iter().map(|path| Change { path, action: Action::CreateParent }).collect();
+        let paths =
+            wanted.iter().map(|node| (node.path.as_str(), !existing.contains_key(node.path.as_str())));
+        let mut rises =
+            if self.no_counters { BTreeMap::new() } else { sequence::rises(session, paths).await? };
         for DesiredNode { path, data, acl } in wanted {
             let (path, data, old) = (path.as_str(), data.clone(), existing.get(path.as_str()));
+            if let Some((path, rise)) = parent(path).and_then(|parent| rises.remove_entry(parent)) {
+                let steps = sequence::steps(path, rise);
+                changes.extend(steps.map(|count| Change { path, action: Action::RaiseCounter(count) }));
+            }
             // A parent's ACL may not let us create its children. So we add ourselves to the ACL until they exist.
             let needs_us = session.is_logged_in
                 && parents.contains(path)
@@ -246,8 +257,6 @@ impl Rules {
             let final_acl = (changes_acl && (needs_us || old.is_some())).then_some(Action::SetAcl(acl));
             changes.extend(write.into_iter().chain(final_acl).map(|action| Change { path, action }));
         }
-        let paths = wanted.iter().map(|node| node.path.as_str());
-        sequence::warn_of_behind(session, paths.map(|path| (path, !existing.contains_key(path)))).await?;
         Run::dry_if(self.dry_run).make(target, session, changes).await?;
         Ok((wanted.len() - existing.len(), existing.len()))
     }

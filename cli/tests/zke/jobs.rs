@@ -48,6 +48,10 @@ fn obstacles_are_found_before_the_first_change(shell: &Shell) -> Result<()> {
         ("{path: /t/b, acl: ['ip:nowhere:r']}", ["create /t/b:", "InvalidAcl", "[exit 1]"]),
         ("{path: /t, acl: ['auth::r']}", ["ACL of /t:", "InvalidAcl", "[exit 1]"]),
         ("{path: /t/b, acl: ['world:anyone:r']}, {path: /t/b/c}", ["create /t/b/c:", "NoAuth", "[exit 4]"]),
+        (
+            "{path: /t/shut, data: ''}, {path: /t/shut/0000000009}",
+            ["counter of /t/shut:", "NoAuth", "[exit 4]"],
+        ),
         ("{path: /t/shut, data: new}", ["write /t/shut:", "NoAuth", "[exit 4]"]),
         ("{path: /t/shut, data: ''}, {path: /t/shut/b}", ["create /t/shut/b:", "NoAuth", "[exit 4]"]),
     ] {

@@ -85,7 +85,7 @@ fn growth(change: &Change<'_>) -> (i64, i64) {
         Action::CreateParent => (1, 0),
         Action::Create { data, .. } => (1, len(data)),
         Action::SetData { data, old_bytes, .. } => (0, old_bytes.map_or(0, |old| len(data) - i64::from(old))),
-        Action::SetAcl(_) | Action::Delete => (0, 0),
+        Action::SetAcl(_) | Action::Delete | Action::RaiseCounter(_) => (0, 0),
     }
 }
 

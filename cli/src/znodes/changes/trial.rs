@@ -15,7 +15,7 @@ use crate::exit::Exit;
 use crate::output;
 use crate::reach::session::{Answer, BATCH, Session, request_bytes};
 use crate::znodes::write::{ANY_VERSION, create, delete, grants_write_first, set_data};
-use crate::znodes::{SYSTEM, below};
+use crate::znodes::{SYSTEM, below, sequence};
 
 /// The version that an ACL would have after 2^32 - 2 changes. The server compares it after all other checks.
 pub const UNREACHED_VERSION: i32 = -2;
@@ -31,8 +31,8 @@ pub(super) struct Trials<'a> {
 enum Need<'a> {
     /// A permission on an existing node.
     Right(&'a str, i32),
-    /// The permission to create children of a new node with this ACL.
-    CreateUnder(&'a [Acl]),
+    /// A permission on a new node with this ACL.
+    RightOnNew(&'a [Acl], i32),
     Valid(&'a [Acl]),
 }
 
@@ -70,7 +70,7 @@ impl<'a> Trials<'a> {
                     | (Action::Delete, Some(ErrorCode::NotEmpty))
                     | (Action::SetData { .. }, Some(ErrorCode::QuotaExceeded)) => {}
                     // Another client may have created a missing parent.
-                    (Action::Create { .. }, Some(ErrorCode::NodeExists)) => {}
+                    (Action::Create { .. } | Action::RaiseCounter(_), Some(ErrorCode::NodeExists)) => {}
                     (Action::SetData { next_acl, .. }, Some(ErrorCode::NoAuth))
                         if grants_write_first(session, change.path, next_acl).await? => {}
                     (Action::Create { .. }, Some(ErrorCode::NoAuth))
@@ -92,17 +92,18 @@ impl<'a> Trials<'a> {
 
     fn needs(&self, change: &'a Change<'a>) -> Vec<Need<'a>> {
         let parent = parent(change.path).unwrap_or("/");
-        let may_create = || {
-            self.created.get(parent).map_or(Need::Right(parent, perms::CREATE), |acl| Need::CreateUnder(acl))
+        let may = |path, right| {
+            self.created.get(path).map_or(Need::Right(path, right), |acl| Need::RightOnNew(acl, right))
         };
         match &change.action {
-            Action::CreateParent => vec![may_create()],
-            Action::Create { acl, .. } => vec![may_create(), Need::Valid(acl)],
+            Action::CreateParent => vec![may(parent, perms::CREATE)],
+            Action::Create { acl, .. } => vec![may(parent, perms::CREATE), Need::Valid(acl)],
             Action::SetData { .. } => vec![Need::Right(change.path, perms::WRITE)],
             // The node is created with this ACL, and with all permissions for the session.
             Action::SetAcl(_) if self.created.contains_key(change.path) => Vec::new(),
             Action::SetAcl(acl) => vec![Need::Right(change.path, perms::ADMIN), Need::Valid(acl)],
             Action::Delete => vec![Need::Right(parent, perms::DELETE)],
+            Action::RaiseCounter(_) => vec![may(change.path, perms::CREATE), may(change.path, perms::DELETE)],
         }
     }
 
@@ -119,6 +120,9 @@ impl<'a> Trials<'a> {
                 rolled_back(vec![set_data(change.path, Some(Bytes::new()), ANY_VERSION)])
             }
             Action::CreateParent | Action::Create { .. } => rolled_back(self.creates(change.path)),
+            Action::RaiseCounter(_) => {
+                rolled_back([self.creates(change.path), sequence::raise(change.path, 1)].concat())
+            }
         }
     }
 
