@@ -4,6 +4,7 @@ mod backups;
 mod clients;
 mod cluster;
 mod credential_plugin;
+mod encryption;
 mod jobs;
 mod moments;
 mod on_call;

@@ -20,7 +20,7 @@ use crate::backups::destination::Destination;
 use crate::common_args::EnsembleName;
 use crate::exit::Exit;
 use crate::output::{self, Format};
-use crate::reach::cluster::{Cluster, Managed};
+use crate::reach::cluster::{Cluster, Managed, name_of};
 use crate::reach::{ConnectOptions, Deployment, Target};
 
 #[derive(Args)]
@@ -34,6 +34,9 @@ pub struct Backup {
     /// The name of the backup [default: derived from the current time]
     #[arg(long)]
     name: Option<String>,
+    /// Do not encrypt the backup, although the schedule or the last backup does
+    #[arg(long, conflicts_with_all = ["encryption_secret", "backup_key_file"])]
+    no_encryption: bool,
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
@@ -89,12 +92,17 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             return show(&report, to, format);
         }
     };
-    let destination = match &location {
+    let mut destination = match &location {
         Some(location) => asked.bucket.destination(location)?,
         None => asked.bucket.encrypted(usual_destination(managed).await?.ok_or_else(|| {
             Exit::Usage.because("no earlier backup is known: name a PersistentVolumeClaim or a URL with --to")
         })?),
     };
+    if asked.no_encryption {
+        destination.as_object_mut().map(|fields| fields.remove("encryption"));
+    } else if location.is_some() && destination["encryption"].is_null() {
+        inherit_encryption(managed, &mut destination).await?;
+    }
     expect_secrets(target, asked, service, &managed.cluster, &destination).await?;
     // The wait would fail too, but leave a ZkBackup behind. Without a wait, the claim may be created later.
     if let Some(claim) =
@@ -120,6 +128,22 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
             .map_break(|()| format!("ZkBackup {name} contains all data up to zxid {zxid}, in {size}")))
     };
     asked.wait.follow(&name, &output::progress("backing up", None), format, poll).await
+}
+
+/// Gives a destination the encryption of the ensemble's schedules, if one of them has any.
+async fn inherit_encryption(managed: &Managed, destination: &mut Value) -> Result<()> {
+    let schedules = managed.referring::<ZkBackupSchedule>().await.context(
+        "no backup was begun, because the encryption of the schedule is unknown: add --encryption-secret or --no-encryption",
+    )?;
+    let inherited = schedules.iter().rev().find_map(|schedule| {
+        Some((name_of(schedule), schedule.pointer("/spec/template/destination/encryption")?))
+    });
+    if let Some((schedule, encryption)) = inherited {
+        let secret = encryption["secretRef"]["name"].as_str().unwrap_or_default();
+        output::note(&format!("encrypting with the Secret {secret}, as the schedule {schedule} does"));
+        destination["encryption"] = encryption.clone();
+    }
+    Ok(())
 }
 
 /// Prints the report of zkd, with the whole address of the archive below `folder`.

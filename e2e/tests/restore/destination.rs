@@ -61,7 +61,7 @@ fn archives_on_a_claim_are_listed_reported_restored_and_pruned_without_their_obj
     })?;
     ensure!(why(&scenario.get("zkbackupschedules/rare")?, "StartedEmpty") == ": ");
 
-    says(&scenario, "backup --to pvc://vault/zk", &["not encrypted", "--encryption-secret key"])?;
+    says(&scenario, "backup --to pvc://vault/zk", &["encrypting with the Secret key"])?;
     says(
         &scenario,
         "prune --schedule rare --keep-last 1",
