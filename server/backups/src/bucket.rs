@@ -174,6 +174,10 @@ impl Bucket {
                 ("delete", ErrorKind::AccessDenied | ErrorKind::IoFailed, _) => {
                     "; it may be locked against deletion"
                 }
+                // It must not count as missing, because a backup could then be overwritten.
+                ("read", _, Service::S3) if failure::detail(&error) == "HTTP 403 AccessDenied" => {
+                    "; the keys need s3:GetObject, and also s3:ListBucket to see that an object does not exist"
+                }
                 ("write", ErrorKind::AccessDenied, Service::S3) => {
                     "; if the bucket requires a KMS key, name it in kmsKeyID or AWS_SSE_KMS_KEY_ID"
                 }

@@ -203,8 +203,12 @@ impl Names {
         loop {
             let Err(error) = provider.get_credential().await else { return Ok(()) };
             let detail = failure::detail(&error);
-            let denial =
-                self.no_keys(&format!("the identity of this pod or machine is not available ({detail})"));
+            let hint = match detail.ends_with("InvalidIdentityToken") {
+                true => "; check that IAM has an OIDC provider for this cluster",
+                false => "",
+            };
+            let denial = self
+                .no_keys(&format!("the identity of this pod or machine is not available ({detail}){hint}"));
             if !failure::is_temporary(&error) {
                 return Err(denial);
             }

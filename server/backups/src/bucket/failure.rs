@@ -39,6 +39,10 @@ pub(super) fn classify(error: &object_store::Error) -> (ErrorKind, String) {
         Some((404, _)) => (NotFound, "it does not exist"),
         Some(_) if is_temporary(error) => (StoreUnreachable, "the store is not available; try again later"),
         Some(_) => (IoFailed, "the store refused the request"),
+        None if matches!(error, object_store::Error::InvalidPath { .. }) => (
+            InvalidRequest,
+            "an object has a name that cannot be used; rename or delete it, or give the backups a prefix of their own",
+        ),
         // The library has no public types for the next two errors.
         None if detail.contains("redirect without LOCATION") => wrong_region,
         None if detail.contains("peer certificate") => {
@@ -52,6 +56,8 @@ pub(super) fn classify(error: &object_store::Error) -> (ErrorKind, String) {
 /// Whether a server was overloaded or has not answered. A missing file or a malformed answer is not temporary.
 pub(super) fn is_temporary(error: &object_store::Error) -> bool {
     match answer(error) {
+        // STS answers so if it has not reached the identity provider. Amazon's SDKs retry it too.
+        Some((400, "InvalidIdentityToken" | "IDPCommunicationError")) => true,
         Some((status, _)) => matches!(status, 408 | 429 | 500..),
         None => causes(error)
             .filter_map(|cause| cause.downcast_ref::<HttpError>())

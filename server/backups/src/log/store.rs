@@ -54,7 +54,7 @@ pub fn list_periods(
 /// Lists the last chunk of each chain, if `backups` are of several histories. They show which history has continued.
 ///
 /// # Errors
-/// Only if the store is unreachable, because backups can be used without the right to list the log.
+/// Not if the store refuses, because backups can be used without the right to list the log.
 pub fn list_ends(destination: &Location, access: &Access, backups: &[Listed]) -> Result<Vec<Chain>, Error> {
     let differs = |backup: &Listed| {
         backup.ensemble_id != backups[0].ensemble_id || backup.seen().is_some_and(|it| !it.forked.is_empty())
@@ -63,7 +63,9 @@ pub fn list_ends(destination: &Location, access: &Access, backups: &[Listed]) ->
         return Ok(Vec::new());
     }
     match LogStore::open(destination, access)?.all_ends() {
-        Err(error) if error.kind != ErrorKind::StoreUnreachable => Ok(Vec::new()),
+        Err(error) if !matches!(error.kind, ErrorKind::StoreUnreachable | ErrorKind::InvalidRequest) => {
+            Ok(Vec::new())
+        }
         ends => ends,
     }
 }

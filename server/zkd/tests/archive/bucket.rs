@@ -220,5 +220,9 @@ fn a_backup_works_with_a_private_ca_and_the_identity_of_its_pod() {
     run(&mut backup("expired")).failed("AccessDenied", "the identity of this pod");
     run(backup("of-the-pod").env("ZKE_STORE_KEYS_REQUIRED", "true"))
         .failed("AccessDenied", "AWS_ACCESS_KEY_ID");
-    assert_eq!(run(&mut backup("of-the-pod")).succeeded()["sha256"], scene.list(&to)[0].sha256().unwrap());
+    let of_company = Proxy::start(|_| Some(Message::answer(403, "")));
+    run(backup("of-the-pod").env("HTTP_PROXY", &of_company.url))
+        .failed("AccessDenied", "the identity of this pod");
+    let direct = run(backup("of-the-pod").env("HTTP_PROXY", &of_company.url).env("NO_PROXY", "127.0.0.0/8"));
+    assert_eq!(direct.succeeded()["sha256"], scene.list(&to)[0].sha256().unwrap());
 }

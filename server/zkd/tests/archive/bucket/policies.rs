@@ -82,6 +82,19 @@ pub fn locked_blobs(scene: &Scene) {
 }
 
 fn refused_listings(scene: &Scene) {
+    // Without s3:ListBucket, S3 does not reveal that an object is missing.
+    let store = scene.store.address;
+    let no_right = Proxy::start(move |request| {
+        let answer = request.send(store);
+        Some(match request.head.contains("list-type=2") || answer.head.starts_with("HTTP/1.1 404") {
+            true => Message::answer(403, "<Error><Code>AccessDenied</Code></Error>"),
+            false => answer,
+        })
+    });
+    backup(scene, "blind", "first", &[("AWS_ENDPOINT_URL", &no_right.url)])
+        .failed("AccessDenied", "s3:ListBucket");
+
+    // The keys have that right, but for another prefix.
     let blind = enforce(scene, (403, "AccessDenied"), |head| head.contains("list-type=2"));
     let ended = backup(scene, "blind", "first", &[("AWS_ENDPOINT_URL", &blind.url)]);
     ended.succeeded();
@@ -158,4 +171,35 @@ fn required_or_refused_checksums(scene: &Scene) {
     backup(scene, "sums", "with", &[("AWS_ENDPOINT_URL", &object_lock.url)]).succeeded();
     let keys = scene.store.s3_keys().unwrap();
     assert_eq!(keys.iter().filter(|key| key.starts_with("sums/")).count(), 4, "{keys:?}");
+}
+
+/// S3 allows `//` in a name. SeaweedFS does not, so the proxy adds it to the listings.
+#[test]
+#[ignore = "needs SeaweedFS: cargo xtask test --only buckets"]
+fn a_listing_names_the_foreign_object_that_stops_it() {
+    let _turn = turn();
+    let scene = &Scene::new(Store::s3().unwrap());
+    let foreign = |method| scene.store.s3_request(method, "/shared/logs/foreign");
+    foreign("PUT").args(["--json", "1"]).run().unwrap();
+    let store = scene.store.address;
+    let s3 = Proxy::start(move |mut request| {
+        if !request.head.contains("list-type=2") {
+            return Some(request.send(store));
+        }
+        // A long answer would otherwise come in chunks.
+        request.head = request.head.replacen("HTTP/1.1", "HTTP/1.0", 1);
+        let listing = String::from_utf8(request.send(store).body).unwrap();
+        Some(Message::answer(200, &listing.replace("/foreign<", "//foreign<")))
+    });
+    let through = [("AWS_ENDPOINT_URL", &*s3.url)];
+    let list = |prefix| scene.zkd(&["list", &scene.store.url(prefix)], &through);
+    for prefix in ["shared", "shared/own"] {
+        backup(scene, prefix, "n", &through).succeeded();
+    }
+    let refused = list("shared");
+    refused.failed("InvalidRequest", "a prefix of their own");
+    assert!(refused.message().contains("shared/logs//foreign"), "{}", refused.message());
+    assert!(list("shared/own").stdout.contains("n.zks"));
+    foreign("DELETE").run().unwrap();
+    assert!(list("shared").stdout.contains("n.zks"));
 }
