@@ -371,7 +371,7 @@ spec:
                       sessions and their ephemeral nodes are dropped.
                     nullable: true
                     properties:
-                      accept_insecure:
+                      acceptInsecure:
                         description: >-
                           Start even if spec.tls and spec.auth protect the data less than those of the
                           ensemble that was backed up.

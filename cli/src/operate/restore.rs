@@ -50,9 +50,6 @@ pub struct Restore {
     /// destination of the schedule]
     #[arg(long = "until", value_name = "MOMENT", value_parser = end)]
     end: Option<End>,
-    /// The end of the replay, if there is one.
-    #[arg(skip)]
-    until: Option<Moment>,
     /// The source of --until, if no other one is named.
     #[arg(skip)]
     scheduled: Option<Scheduled>,
@@ -148,12 +145,8 @@ struct Subtree {
 pub async fn run(place: &ConnectOptions, mut asked: Restore, format: Format) -> Result<()> {
     let names_one = is_archive(asked.backup()) || place.is_kubernetes() && is_object_name(asked.backup());
     match asked.end {
-        Some(End::Moment(until)) => {
-            asked.until = Some(until);
-            if place.is_kubernetes() {
-                until::choose(place, &mut asked, until).await?;
-            }
-        }
+        Some(End::Moment(until)) if place.is_kubernetes() => until::choose(place, &mut asked, until).await?,
+        Some(End::Moment(_)) => {}
         end if asked.latest || end.is_some() && !names_one => latest::choose(place, &mut asked).await?,
         _ => {}
     }
@@ -192,9 +185,14 @@ impl Restore {
         self.backup.as_deref().unwrap_or_default()
     }
 
+    /// Returns the end of the replay, if there is one.
+    fn until(&self) -> Option<Moment> {
+        if let Some(End::Moment(until)) = self.end { Some(until) } else { None }
+    }
+
     /// Returns the name of the data in messages.
     fn data(&self) -> String {
-        match self.until {
+        match self.until() {
             Some(Moment::Latest) => "the latest archived moment".to_owned(),
             Some(until) => format!("the moment {until}"),
             None => self.backup().to_owned(),
@@ -210,7 +208,7 @@ impl Restore {
         let environment = self.bucket.environment(place, &location).await?;
         let origin = Origin::Archive(Address::Direct(location));
         self.warn_of_ignored(place, &origin);
-        let (temporary, sha256, record, epoch) = match self.until {
+        let (temporary, sha256, record, epoch) = match self.until() {
             Some(until) => {
                 let until::Replayed { file, sha256, record, epoch } =
                     until::replay(place, self, until).await.map_err(|error| match until {

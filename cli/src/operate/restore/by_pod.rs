@@ -28,7 +28,7 @@ struct Source {
 
 impl Source {
     async fn of(target: &Target<'_>, ensemble: &Unmanaged, asked: &Restore) -> Result<Self> {
-        if asked.until.is_some() {
+        if asked.until().is_some() {
             return Err(ensemble.needs_operator("remove --until, and name a backup or use --latest"));
         }
         if !is_archive(asked.backup()) {

@@ -6,7 +6,7 @@ use anyhow::{Error, Result};
 use jiff::Timestamp;
 use zke_backups::{Listed, Moment, is_archive};
 
-use super::Restore;
+use super::{End, Restore};
 use crate::backups::archive::is_object_name;
 use crate::backups::destination::Destination;
 use crate::backups::log::log_destination;
@@ -75,7 +75,7 @@ pub async fn choose(place: &ConnectOptions, asked: &mut Restore) -> Result<()> {
                 Moment::Time(end_ms)
             )));
         }
-        Some(_) => asked.until = Some(Moment::Latest),
+        Some(_) => asked.end = Some(End::Moment(Moment::Latest)),
     }
     (asked.backup, asked.bucket) = (Some(archive), destination.bucket);
     Ok(())

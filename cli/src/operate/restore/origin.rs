@@ -56,11 +56,13 @@ impl Restore {
             }
             (Origin::Schedule(_), _) => Ok(json!({})),
             (Origin::Archive(archive), _) => self.bucket.source(archive, self.sha256.as_deref()),
-            (_, Some((archive, bucket))) => bucket
-                .source(&Address::of(&archive)?, archive.sha256.as_deref().filter(|_| self.until.is_none())),
+            (_, Some((archive, bucket))) => bucket.source(
+                &Address::of(&archive)?,
+                archive.sha256.as_deref().filter(|_| self.until().is_none()),
+            ),
             (_, None) => Ok(self.bucket.encrypted(json!({"backupRef": {"name": self.backup()}}))),
         }?;
-        if let Some(until) = self.until {
+        if let Some(until) = self.until() {
             source["until"] = until.to_string().into();
         }
         if self.new.accept_insecure {
@@ -141,7 +143,7 @@ impl Restore {
         let in_kubernetes = place.is_kubernetes();
         let has_only_source = url.is_some() && safety.is_none();
         let writes = (self.whole.in_place && !self.whole.skip_safety_backup)
-            || (self.until.is_some() && in_kubernetes);
+            || (self.until().is_some() && in_kubernetes);
         let starts_pod = opens_it && matches!(archive, Some(Address::Claim(_)));
         let own_address = "a ZkBackup has its own address: to change it, name the URL of the archive";
         let only_secrets = "a Job reads only Secrets: see --ca-secret and --encryption-secret";

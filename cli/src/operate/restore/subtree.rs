@@ -113,7 +113,7 @@ fn print(name: &str, subtree: &RestoredSubtree, asked: &Restore, format: Format)
                     .map(|more| format!("and {more} more")),
             );
             // After this restore, a schedule makes a newer backup.
-            let same = if asked.until.is_some() {
+            let same = if asked.until().is_some() {
                 ", and with the replayed zxid in --until".to_owned()
             } else if asked.latest {
                 format!(", and with {} instead of --latest", asked.backup())

@@ -9,8 +9,8 @@ use tempfile::NamedTempFile;
 use zke_backups::replay::{Past, Plan, WAIT_MAX};
 use zke_backups::{Error, Moment, Writer, is_archive};
 
-use super::Restore;
 use super::origin::Scheduled;
+use super::{End, Restore};
 use crate::backups::archive::is_object_name;
 use crate::backups::bucket::BucketSettings;
 use crate::backups::destination::Destination;
@@ -44,7 +44,7 @@ pub async fn choose(place: &ConnectOptions, asked: &mut Restore, until: Moment) 
         if let Moment::ZxidIn(zxid, _) = until {
             let log = ArchivedLog::find(place, asked.backup.as_deref(), None, &asked.bucket).await?;
             log.read(move |past, _| expect_selected(past, until, Moment::Zxid(zxid))).await?;
-            asked.until = Some(Moment::Zxid(zxid));
+            asked.end = Some(End::Moment(Moment::Zxid(zxid)));
         }
         return Ok(());
     }
@@ -79,7 +79,7 @@ pub async fn choose(place: &ConnectOptions, asked: &mut Restore, until: Moment) 
     };
     let log = ArchivedLog::at(place, &destination, asked.of.clone().or(own)).await?;
     let Plan { source, until, .. } = log.read(move |past, _| Ok(past.plan(until, WAIT_MAX)?)).await?;
-    asked.until = Some(until);
+    asked.end = Some(End::Moment(until));
     (asked.backup, asked.bucket) = (Some(destination.address.join(&source).to_string()), destination.bucket);
     Ok(())
 }

@@ -64,6 +64,7 @@ pub struct FromChart {
     validation = Rule::new("!has(self.latest) || !has(self.encryption)")
         .message("the key of the latest backup is part of its destination: move encryption to latest.destination"),
 )]
+#[serde(rename_all = "camelCase")]
 pub struct BootstrapRestore {
     #[serde(flatten)]
     pub named: Restore,

@@ -316,8 +316,11 @@ impl Restoration {
                 Some(Finding::Passed(report)) => report.as_deref(),
                 _ => None,
             };
-            if let (Files::Archive(_), Some(report)) = (&data.files, report) {
-                match lost_protection(ensemble, report.protection.or(self.recorded).unwrap_or_default()) {
+            // A first voter is chosen only after a report has passed this comparison.
+            let has_passed = ensemble.status.operation.as_ref().is_some_and(|it| it.seed_member_id.is_some());
+            if matches!(data.files, Files::Archive(_)) && (report.is_some() || has_passed) {
+                let had = report.and_then(|report| report.protection).or(self.recorded);
+                match lost_protection(ensemble, had.unwrap_or_default()) {
                     Some(message) => (self.check, self.check_message) = (JobState::Failed, Some(message)),
                     None => self.data = Some(data.clone()),
                 }

@@ -46,7 +46,8 @@ async fn only_a_destination_without_backups_allows_an_empty_start() {
 #[tokio::test]
 async fn both_commands_of_the_refusal_lead_on() {
     let refused = complete(&searching().await, SEARCH, &found()).after(2).await;
-    let said = refused.said(ENSEMBLE, "Stalled");
+    let mut conditions = refused.status()["conditions"].as_array().unwrap().iter();
+    let said = conditions.find(|it| it["type"] == "Stalled").unwrap()["message"].as_str().unwrap();
     let commands = Vec::from_iter(said.split('`').skip(1).step_by(2));
     let patch = commands[0].split('\'').nth(1).unwrap().parse().unwrap();
     let checking = complete(&refused.with(ENSEMBLE, patch).after(2).await, SEARCH, &found()).after(1).await;
