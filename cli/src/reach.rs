@@ -231,7 +231,8 @@ fn no_members() -> anyhow::Error {
 }
 
 pub fn leads(summary: &Summary) -> bool {
-    (summary.serving || summary.following) && matches!(summary.role.as_str(), "leader" | "standalone")
+    (summary.serving || summary.following || summary.paused)
+        && matches!(summary.role.as_str(), "leader" | "standalone")
 }
 
 /// Limits the time for one answer.

@@ -140,7 +140,7 @@ fn compose(
         warnings: Vec::from_iter(watches::warning(answers)),
         follow,
         rolled_back: false,
-        situation: None,
+        situation: best.filter(|best| best.paused).map(|_| "is paused for a restore".to_owned()),
     }
 }
 

@@ -40,6 +40,10 @@ pub async fn run(target: &Target<'_>, asked: &Recover, format: Format) -> Result
             .because("--accept-data-loss is for Helm only: --dry-run prints the step for this ensemble"));
     }
     let answers = target.survey().await;
+    if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|summary| summary.paused)) {
+        return Err(Exit::Conflict
+            .because("nothing was changed, because zke restore has paused the clients: see zke status"));
+    }
     let is_available = match &target.deployment {
         Deployment::Operator(managed) if answers.iter().all(|(_, answer)| answer.is_err()) => {
             condition::is_true(&managed.status.conditions, condition::AVAILABLE)

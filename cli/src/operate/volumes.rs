@@ -79,7 +79,7 @@ pub async fn at_the_socket(
     Err(Exit::of(&cause).because(format!("{}. Besides, {rest}", sentence(&cause))))
 }
 
-/// Runs a task beside a member that serves, preferably a follower.
+/// Runs a task beside a member that serves or is paused, preferably a follower.
 pub async fn at_a_member(
     target: &Target<'_>,
     ensemble: &Unmanaged,
@@ -88,7 +88,9 @@ pub async fn at_a_member(
 ) -> Result<Report> {
     let (mut volumes, answers) = (ensemble.volumes().await?, target.reachable().await?);
     let serving = |volume: &Volume| {
-        answers.iter().find(|(member, summary)| member.name == volume.member && summary.serving)
+        answers
+            .iter()
+            .find(|(member, summary)| member.name == volume.member && (summary.serving || summary.paused))
     };
     volumes.retain(|volume| serving(volume).is_some());
     volumes.sort_by_key(|volume| serving(volume).map(|(_, summary)| leads(summary)));

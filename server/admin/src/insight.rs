@@ -82,6 +82,9 @@ pub struct Summary {
     /// Whether the member would serve, if its ensemble did not follow ZooKeeper.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub following: bool,
+    /// Whether the member would serve, if `zke restore` had not paused the clients.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// The reason why the member does not serve, or another problem.
     pub problem: Option<String>,
     /// Problems that make no request fail yet: little space, or a slow disk.

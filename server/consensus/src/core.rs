@@ -174,6 +174,15 @@ impl<R: AsyncRuntime> Core<R> {
         self.raft.as_leader().is_ok_and(|leader| leader.term() == term)
     }
 
+    /// Whether `zkd pause` has ended the service. Without an operator, only that command takes control. The pause lasts
+    /// through elections, but not through a restart of all members, so it never outlives a failed restore.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.options.serve_at_once && self.member.has_admitted_clients() && {
+            let known = self.replica.summary();
+            !known.serving && known.control_epoch > 0
+        }
+    }
+
     /// Whether this member leads and is the only voter.
     pub(crate) fn is_its_own_quorum(&self) -> bool {
         self.raft.is_leader() && self.raft.voter_ids().eq([self.member.id().0])

@@ -25,6 +25,7 @@ pub struct Member {
     identity: Durable<Identity>,
     is_isolated: AtomicBool,
     is_handing_back: AtomicBool,
+    has_admitted_clients: AtomicBool,
 }
 
 impl Member {
@@ -41,6 +42,7 @@ impl Member {
             identity,
             is_isolated: AtomicBool::new(false),
             is_handing_back: AtomicBool::new(false),
+            has_admitted_clients: AtomicBool::new(false),
         }
     }
 
@@ -153,6 +155,15 @@ impl Member {
 
     pub fn is_handing_back(&self) -> bool {
         self.is_handing_back.load(Ordering::Acquire)
+    }
+
+    pub fn note_serving(&self) {
+        self.has_admitted_clients.store(true, Ordering::Release);
+    }
+
+    /// Whether this process has been open for clients at any time.
+    pub fn has_admitted_clients(&self) -> bool {
+        self.has_admitted_clients.load(Ordering::Acquire)
     }
 
     /// Whether this member neither was removed nor is isolated.

@@ -20,7 +20,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use self::backups::{archive_log, backup, in_place, latest, list, prune, replay, restore, survey, verify};
+use self::backups::{
+    archive_log, backup, in_place, latest, list, pause, prune, replay, restore, survey, verify,
+};
 use self::disk::{chart_member, inspect, recover};
 use self::probes::{check, reach, status};
 use self::zookeeper::{export, hand_back, import, tail};
@@ -55,6 +57,9 @@ pub enum Command {
     /// Do one step of zke restore or zke recover on a volume of the Helm chart
     #[command(hide = true)]
     InPlace(in_place::InPlace),
+    /// Pause the clients for the safety backup of zke restore, at the leader of the Helm chart
+    #[command(hide = true)]
+    Pause(pause::Pause),
     /// Seal a volume of the Helm chart, after its data has moved to the operator
     #[command(hide = true)]
     Seal(chart_member::Seal),
@@ -105,6 +110,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::HandBack(asked) => (asked.report.clone(), asked.run()),
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
         Command::InPlace(step) => (step.report.clone(), step.run()),
+        Command::Pause(pause) => (pause.report.clone(), pause.run()),
         Command::Seal(seal) => (seal.report.clone(), seal.run()),
         Command::EndSession(end) => (end.report.clone(), end.run()),
         Command::List(list) => (list.report.clone(), list.run()),

@@ -42,7 +42,7 @@ pub struct Overview {
     /// Whether the StatefulSet is ZooKeeper's again, while some pods still have zkd.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rolled_back: bool,
-    /// The headline after the name, if the pods show more than the answers of the members.
+    /// The headline after the name, if the health alone would mislead.
     #[serde(skip)]
     pub situation: Option<String>,
 }

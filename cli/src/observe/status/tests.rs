@@ -65,6 +65,12 @@ fn a_swap_or_a_hand_back_is_not_reported_as_a_lost_quorum() {
 }
 
 #[test]
+fn a_pause_is_not_reported_as_a_lost_quorum() {
+    let answers = [(String::new(), Ok(Summary { nodes: 5, paused: true, ..Summary::default() }))];
+    assert!(compose(None, &answers, None, Timestamp::MIN).text().contains("is paused for a restore"));
+}
+
+#[test]
 fn a_member_lags() {
     expect("### A member lags", &members(4_812), reported(None));
 }

@@ -1,6 +1,7 @@
 //! `restore --in-place` and `restore --path` in Kubernetes without the operator.
 
 use anyhow::{Context as _, Result};
+use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, from_value, json};
 use zke_api::{Destination, Quantity};
 use zke_backups::is_archive;
@@ -10,15 +11,15 @@ use super::Restore;
 use super::in_place::confirm;
 use super::request::fresh_name;
 use crate::backups::address::Address;
-use crate::exit::Exit;
+use crate::exit::{Exit, sentence};
 use crate::operate::volumes::{self, POD, REPORT};
 use crate::operate::{backup, done, ignored};
 use crate::output::{self, Format};
-use crate::reach::Target;
-use crate::reach::cluster::name_of;
+use crate::reach::cluster::{Effect, name_of};
 use crate::reach::temporary_pod::MOUNT;
 use crate::reach::unmanaged::Unmanaged;
 use crate::reach::unmanaged::volumes::{SOCKET, Task, Use, Volume, mountable};
+use crate::reach::{Target, leads};
 
 /// An archive, as a pod reads it.
 struct Source {
@@ -93,7 +94,7 @@ pub async fn in_place(
     let answers =
         target.survey().await.into_iter().filter_map(|(member, answer)| Some((member, answer.ok()?)));
     let answers: Vec<_> = answers.collect();
-    let serves = answers.iter().any(|(_, summary)| summary.serving);
+    let serves = answers.iter().any(|(_, summary)| summary.serving || summary.paused);
     let is_accepted =
         asked.whole.skip_safety_backup || asked.whole.accept_data_loss || ensemble.stopped_for().is_some();
     if !(serves || is_accepted || asked.dry_run) {
@@ -127,7 +128,17 @@ pub async fn in_place(
     }
     let mut safety = None;
     if needs_safety_backup {
-        safety = Some(back_up(target, ensemble, &source, asked).await.context("nothing was changed, because the safety backup has failed: see --safety-backup-to and --skip-safety-backup")?);
+        // A user who may not stop the members must not pause their clients.
+        ensemble.cluster.patch::<StatefulSet>(&ensemble.name, json!({}), Effect::DryRun).await?;
+        // For 0.6.0: it cannot pause.
+        let can_pause = answers.iter().all(|(_, summary)| !summary.version.starts_with("0.6."));
+        let made = back_up(target, ensemble, &source, asked, can_pause).await;
+        if made.is_err()
+            && let Err(error) = end_pause(target, ensemble).await
+        {
+            output::warn(&format!("clients may still wait, see zke status: {}", sentence(&error)));
+        }
+        safety = Some(made.context("nothing was changed, because the safety backup has failed: see --safety-backup-to and --skip-safety-backup")?);
     }
     let term = answers.iter().map(|(_, summary)| summary.term).max().unwrap_or_default();
     let rest = [
@@ -182,21 +193,47 @@ async fn verify(
     Ok((first, report.artifact.context("zkd has reported no archive")?.sha256))
 }
 
-/// Makes the safety backup, and returns its address.
+/// Pauses the clients, makes the safety backup, and returns its address. The pause lasts until the members stop.
 async fn back_up(
     target: &Target<'_>,
     ensemble: &Unmanaged,
     source: &Source,
     asked: &Restore,
+    can_pause: bool,
 ) -> Result<String> {
     let destination = match &asked.whole.safety_backup_to {
         Some(to) => from_value(asked.bucket.destination(&to.parse()?)?)?,
         None => source.destination.clone(),
     };
     let options = ["--purpose=safety", "--name", &fresh_name("safety")];
+    if can_pause {
+        pause(target, ensemble, &[], "pausing the clients").await?;
+    } else {
+        output::warn("members of 0.6 serve during the safety backup, so it lacks their last writes");
+    }
     let report = backup::by_pod::run(target, ensemble, &destination, &options).await?;
+    if can_pause && target.reachable().await?.iter().any(|(_, summary)| summary.serving) {
+        return Err(Exit::Unavailable.because("a restarted member has ended the pause: repeat the command"));
+    }
     let path = report.artifact.context("zkd has reported no archive")?.path;
     let archive = destination.address().parse::<Address>()?.join(&path).to_string();
     output::note(&format!("the safety backup is {archive}"));
     Ok(archive)
+}
+
+/// Runs `zkd pause` at the leader.
+async fn pause(target: &Target<'_>, ensemble: &Unmanaged, options: &[&str], doing: &str) -> Result<()> {
+    let (mut volumes, answers) = (ensemble.volumes().await?, target.reachable().await?);
+    volumes.retain(|volume| answers.iter().any(|(member, it)| member.name == volume.member && leads(it)));
+    if volumes.is_empty() {
+        return Err(Exit::Unavailable.because("no member leads: see zke status"));
+    }
+    volumes::at_the_socket(ensemble, volumes, &[&["pause"], options].concat(), &[], doing).await.map(drop)
+}
+
+async fn end_pause(target: &Target<'_>, ensemble: &Unmanaged) -> Result<()> {
+    if target.reachable().await?.iter().any(|(_, summary)| summary.paused) {
+        pause(target, ensemble, &["--end"], "serving the clients again").await?;
+    }
+    Ok(())
 }

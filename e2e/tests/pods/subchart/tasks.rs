@@ -3,11 +3,12 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use zke_e2e::document;
-use zke_e2e::ensemble::Ensemble;
+use zke_e2e::ensemble::{Ensemble, READY_LIMIT};
 use zke_e2e::scenario::Scenario;
 use zke_kit::document::{blocks, section};
+use zke_kit::wait::wait_for;
 
 use super::tenant::{IMAGE, NAME, Tenant};
 use super::{expect_refusal, run_application};
@@ -72,6 +73,22 @@ fn a_backup_is_restored_and_the_data_moves_to_the_operator() -> Result<()> {
     )?;
 
     let restore = "zke restore pvc://vault --latest --in-place --yes";
+    // A file cannot be the folder of the safety backup.
+    expect_refusal(
+        tenant.run(&format!("{restore} --safety-backup-to pvc://vault/{path}/below")),
+        "the safety backup has failed",
+    )?;
+    wait_for("the end of the pause", READY_LIMIT, || tenant.run("zke set /kept 0").map(Some))?;
+    let said = tenant.run(&format!(
+        "(n=1; while timeout 10 zke set /kept $n >/dev/null 2>&1; do echo $n >acknowledged; n=$((n+1)); done) &
+        {restore} -o json 2>/dev/null; kill $! 2>/dev/null || true"
+    ))?;
+    let result: Value = serde_json::from_str(&said)?;
+    let safety = result["safetyBackup"].as_str().context("no safety backup")?;
+    tenant.run(&format!(
+        "zke restore {safety} --path /kept --overwrite; test $(zke get /kept) -ge $(cat acknowledged)"
+    ))?;
+
     tenant.run(&format!(
         "zke set /kept spoiled; {restore} &
         until kubectl get pods --output=jsonpath={{..containers}} | grep -q 'empty.*registry.example.com'; do kill -0 $!; sleep 0.2; done; kill -9 $!"

@@ -81,6 +81,7 @@ impl<R: AsyncRuntime> Reconciler<R> {
         };
         if self.core.options.serve_at_once
             && !serving
+            && !self.core.is_paused()
             && !self.core.member.is_handing_back()
             && !self.core.must_begin_to_follow()
             && !self.has_other_name()

@@ -94,6 +94,11 @@ pub enum NotServing {
          while all voters answer: start all members. If one cannot return, create a ZkRecovery (see docs/tasks/recover.md)"
     )]
     RestoredCopy,
+    #[error(
+        "zke restore has paused the clients for its safety backup. If it was interrupted, run it again. To continue with \
+         the present data instead, delete the pods of all members"
+    )]
+    Paused,
     #[error("the ensemble is starting or being restored, and does not accept any clients yet")]
     NotYet,
     #[error("this member has not caught up, and no leader has answered yet")]
@@ -228,7 +233,7 @@ impl<R: AsyncRuntime> ServingState<R> {
             return Some(NotServing::RestoredCopy);
         }
         if !self.core.replica.summary().serving {
-            return Some(NotServing::NotYet);
+            return Some(if self.core.is_paused() { NotServing::Paused } else { NotServing::NotYet });
         }
         if self.core.replica.is_loading() {
             return Some(NotServing::CatchingUp);
@@ -320,6 +325,7 @@ impl<R: AsyncRuntime> ServingState<R> {
         let _turn = self.reviewing.lock();
         let now = self.serving_now();
         if now == Serving::Yes {
+            self.core.member.note_serving();
             self.renewed.notify_waiters();
         }
         if !self.serving.set(now) {

@@ -146,6 +146,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
         leader_changes: member.leader_changes(),
         follow: member.follow().map(|follow| report::status(&follow, paths)),
         following: status.serving == Serving::No(NotServing::Following),
+        paused: status.serving == Serving::No(NotServing::Paused),
         swap: match status.serving {
             Serving::No(NotServing::Swapping) => Some(SwapStage::Waiting),
             Serving::No(NotServing::HandingBack) => Some(SwapStage::HandingBack),

@@ -9,6 +9,7 @@ pub(super) mod latest;
 pub(super) mod lineage;
 pub(super) mod list;
 pub(super) mod log_source;
+pub(super) mod pause;
 pub(super) mod prune;
 pub(super) mod replay;
 pub(super) mod restore;

@@ -33,6 +33,7 @@ macro_rules! call {
     };
 }
 
+mod pause;
 mod volumes;
 
 impl Pod {
