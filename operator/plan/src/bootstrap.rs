@@ -1,6 +1,6 @@
 //! The start of an ensemble, with new or kept volumes, until it serves clients.
 
-use crate::converge::{converge, finish, mark_claims};
+use crate::converge::{converge, finish, mark_claims, shrink_risk};
 use crate::decide::{kept_replicas, raise_replicas, replicas_for};
 use crate::leaderless::without_leader;
 use crate::replace::due_fault;
@@ -19,7 +19,9 @@ pub(crate) fn start(observed: &Observed, desired: &Desired, operation: &Operatio
         due_fault(observed, desired, *ordinal).is_some()
             || claim.replace_asked && observed.fault(*ordinal).is_some()
     });
-    if let Some(leader) = observed.leader().filter(|leader| leader.serving || needs_replacement) {
+    let must_stay =
+        |leader| shrink_risk(observed, leader, desired.replicas.min(operation.replicas)).is_some();
+    if let Some(leader) = observed.leader().filter(|it| it.serving || needs_replacement || must_stay(it)) {
         return finish(observed, leader.voting_replicas(), operation.ensemble_id, leader);
     }
     if let Some(step) = replace_claims(observed, operation) {

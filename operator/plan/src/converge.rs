@@ -43,8 +43,7 @@ pub(crate) fn scale(
         _ if replicas > voting => OperationKind::ScaleUp,
         _ => OperationKind::ScaleDown,
     };
-    // After voters are removed, the remaining members may hold the only copies of the data.
-    if let Some(reason) = observed.data_at_risk(0..replicas).filter(|_| replicas < voting) {
+    if let Some(reason) = shrink_risk(observed, leader, replicas) {
         return Some(Candidate { kind, replicas, next: Decision::Wait(reason) });
     }
     // A learner that is no longer wanted may occupy the node of a voter that is down.
@@ -62,6 +61,11 @@ pub(crate) fn scale(
         .map(|removal| Decision::Wait(Reason::Renewing { ordinal: removal.ordinal }));
     let next = converge(observed, desired, replicas, ensemble_id, leader).or(renewing)?;
     Some(Candidate { kind, replicas, next })
+}
+
+/// Returns why the voters must not be reduced to `replicas`. The remaining members may then hold the only copies of the data.
+pub(crate) fn shrink_risk(observed: &Observed, leader: &Leader, replicas: u32) -> Option<Reason> {
+    observed.data_at_risk(0..replicas).filter(|_| replicas < leader.voting_replicas())
 }
 
 /// Returns the reason why scaling cannot begin, for example that a remaining member is not in sync.

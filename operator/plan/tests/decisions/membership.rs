@@ -431,6 +431,29 @@ fn a_latched_scaling_does_not_shrink_the_ensemble_to_a_claim_that_is_being_delet
 }
 
 #[test]
+fn kept_volumes_start_with_all_members_instead_of_shrinking_to_a_claim_that_is_being_deleted() {
+    for latched in [3, 1] {
+        let marked = || {
+            Situation::running(3).with(|s| {
+                s.desired.replicas = 1;
+                s.observed.claims.get_mut(&0).expect("a claim").leaving = true;
+            })
+        };
+        let adopted = marked().with(|s| {
+            (s.observed.initialized, s.observed.replicas) = (false, None);
+            s.operation = Some(operation(OperationKind::Adopt, latched));
+            s.leader().serving = false;
+        });
+        adopted.acts(Step::SetServing);
+        adopted.with(|s| s.leader().serving = true).acts(Step::Finish { replicas: 3, config_index: 40 });
+        marked().waits(Reason::ClaimsBeingDeleted { ordinals: vec![0] });
+        marked()
+            .with(|s| s.observed.claims.get_mut(&0).expect("a claim").replace_asked = true)
+            .acts(Step::Begin(operation(OperationKind::Replace, 3)));
+    }
+}
+
+#[test]
 fn a_manually_scaled_stateful_set_is_corrected_without_removing_members() {
     Situation::running(3)
         .with(|s| s.observed.stateful_set = Some(1))
