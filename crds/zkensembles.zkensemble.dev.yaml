@@ -3140,7 +3140,7 @@ spec:
                 type: object
               keptVolumes:
                 description: >-
-                  The PersistentVolumes of replaced members, the last 32 at most. Delete them
+                  The PersistentVolumes saved from deletion, the last 32 at most. Delete them
                   when you no longer need them.
                 items:
                   type: string

@@ -227,8 +227,8 @@ fn an_exceeded_pod_quota_is_reported_and_a_smaller_ensemble_starts() -> Result<(
     ensemble.wait_until_ready()
 }
 
-/// After a disaster, an administrator creates claims again for the volumes that were kept. Only the disks show to which
-/// ensemble they belong.
+/// The operator keeps the volume of a deleted claim, and an administrator creates the claim again. Only the disk shows to
+/// which ensemble it belongs.
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_claim_that_is_created_again_for_a_kept_volume_brings_its_data_back() -> Result<()> {
@@ -241,10 +241,13 @@ fn a_claim_that_is_created_again_for_a_kept_volume_brings_its_data_back() -> Res
         let patch = json!({"spec": spec}).to_string();
         scenario.kubectl.call(["patch", "pv", volume, "--type=merge", "--patch", &patch]).run()
     };
-    patch(json!({"persistentVolumeReclaimPolicy": "Retain"}))?;
+    scenario.run("delete pvc data-zk-0 --wait=false")?;
+    wait_for("the operator to keep the volume", READY_LIMIT, || {
+        Ok((ensemble.object()?["status"]["keptVolumes"] == json!([volume])).then_some(()))
+    })?;
     scenario.run("delete zke zk")?;
     ensemble.wait_for_pods(0)?;
-    scenario.run("delete pvc data-zk-0")?;
+    scenario.run("delete pvc data-zk-0 --ignore-not-found")?;
     // Without its claimRef, the volume can be bound again.
     patch(json!({"claimRef": null}))?;
     scenario.apply(&json!({

@@ -13,7 +13,7 @@ use crate::{Decision, Operation};
 pub enum Part {
     /// The check of `spec.podTemplate` and of the settings. If it fails, pods keep the latched template.
     PodTemplate,
-    /// The removal of owners that would delete the claims.
+    /// The removal of owners that would delete the claims, and the other writes that keep their data.
     ClaimOwners,
     NetworkPolicy,
     /// The Secrets with the certificates of the operator and of the Jobs.

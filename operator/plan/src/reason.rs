@@ -405,9 +405,9 @@ impl fmt::Display for Reason {
             Self::ClaimsBeingDeleted { ordinals } => write!(
                 formatter,
                 "the claims of {} are marked for deletion, and each volume is deleted as soon as its pod \
-                 ends. Do not delete or restart these pods. First back up the ensemble. Then make sure that \
-                 spec.hibernate is false, and annotate these PVCs with zkensemble.dev/replace=true, so that \
-                 the operator replaces the members",
+                 ends, unless status.keptVolumes lists it. Do not delete or restart these pods. First back \
+                 up the ensemble. Then make sure that spec.hibernate is false, and annotate these PVCs with \
+                 zkensemble.dev/replace=true, so that the operator replaces the members",
                 Pods(ordinals)
             ),
             Self::ClaimsLost { ordinals } => write!(

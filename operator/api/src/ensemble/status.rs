@@ -148,7 +148,7 @@ pub struct ZkEnsembleStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub orphaned_claims: Vec<String>,
 
-    /// The PersistentVolumes of replaced members, the last 32 at most. Delete them when you no longer need them.
+    /// The PersistentVolumes saved from deletion, the last 32 at most. Delete them when you no longer need them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_volumes: Vec<String>,
 

@@ -1,5 +1,7 @@
 //! Derives the claim template from `spec.storage`, and compares the claims of members with that spec. Pure.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
@@ -8,8 +10,8 @@ use kube::ResourceExt;
 use kube::api::ObjectMeta;
 use zke_admin::v1::{DiskState, StatusResponse};
 use zke_api::{
-    ENSEMBLE_ID_ANNOTATION, FORMER_IDS_ANNOTATION, HISTORY_CONFLICT_ANNOTATION, Quantity, REPLACE_ANNOTATION,
-    Storage,
+    ENSEMBLE_ID_ANNOTATION, FORMER_IDS_ANNOTATION, HISTORY_CONFLICT_ANNOTATION, INITIALIZED_ANNOTATION,
+    Quantity, REPLACE_ANNOTATION, Storage,
 };
 
 use crate::model::ensemble::Ensemble;
@@ -124,6 +126,20 @@ fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
 /// Whether the claim's own state is a reason to replace it.
 pub fn may_be_replaced(storage: &Storage, claim: &PersistentVolumeClaim) -> bool {
     is_replace_requested(claim) || is_outdated(storage, claim) || claim.metadata.deletion_timestamp.is_some()
+}
+
+/// Whether the claim's member has served clients.
+pub fn is_initialized(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().get(INITIALIZED_ANNOTATION).is_some_and(|value| value == "true")
+}
+
+/// Returns the volumes with data that Kubernetes may delete with their pods, unless a majority of the members has other ones.
+pub fn threatened_volumes(claims: &BTreeMap<u32, PersistentVolumeClaim>, replicas: u32) -> Vec<(u32, &str)> {
+    let with_data = claims.range(..replicas).filter(|(_, claim)| is_initialized(claim));
+    let volumes = with_data.filter_map(|(ordinal, claim)| Some((*ordinal, volume_name(claim)?)));
+    let (marked, safe): (Vec<_>, Vec<_>) =
+        volumes.partition(|(ordinal, _)| claims[ordinal].metadata.deletion_timestamp.is_some());
+    if 2 * safe.len() > replicas as usize { Vec::new() } else { marked }
 }
 
 /// The name of the claim's PersistentVolume, if the claim is bound. An unbound claim may name a volume of another

@@ -33,7 +33,7 @@ use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::WantedTemplate;
 use crate::ensemble::status::backups::report_backups;
 use crate::ensemble::status::conditions::Report;
-use crate::ensemble::status::latch::{follow_spec, latch};
+use crate::ensemble::status::latch::{append, follow_spec, latch};
 use crate::ensemble::status::members::{members, orphaned_claims, report_members};
 use crate::kubernetes::conditions::keep_unchanged;
 use crate::kubernetes::pods;
@@ -95,6 +95,9 @@ pub fn next(
         status.storage_size = Some(size.0.clone());
     }
     status.kept_volumes.retain(|name| !observation.volumes.deleted.contains(name));
+    for name in &observation.volumes.kept {
+        append(&mut status.kept_volumes, Some(name.clone()));
+    }
     status.orphaned_claims = orphaned_claims(&status, observation);
     if let Some(leader) = observation.leader.as_ref().and_then(|(_, leader)| leader.status.as_ref()) {
         status.follow = follow::next(status.follow.take(), &leader.follow, now);

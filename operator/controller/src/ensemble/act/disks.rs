@@ -1,16 +1,13 @@
 //! The steps that delete a member's claim or reset its disk.
 
-use k8s_openapi::api::core::v1::PersistentVolume;
-use kube::Api;
-use kube::api::{DeleteParams, Patch, Preconditions};
-use serde_json::json;
+use kube::api::{DeleteParams, Preconditions};
 use zke_admin::v1::{RecoverRequest, SetAsideRequest};
 use zke_plan::{ClaimRetention, Discard, EnsembleId, MemberId};
 
 use crate::ensemble::act::Actor;
+use crate::ensemble::act::storage::keep_volume;
 use crate::ensemble::claims::volume_name;
 use crate::error::Error;
-use crate::kubernetes::apply::patch_params;
 
 impl Actor<'_> {
     /// Keeps the volume, deletes the claim, then deletes the pod. Each part can be repeated.
@@ -19,12 +16,7 @@ impl Actor<'_> {
         if *volume == ClaimRetention::Retain
             && let Some(name) = self.observation.claims.get(ordinal).and_then(volume_name)
         {
-            let patch = Patch::Merge(json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
-            let kept =
-                Api::<PersistentVolume>::all(self.client.clone()).patch(name, &patch_params(), &patch).await;
-            kept.map_err(Error::kubernetes(format!(
-                "setting the reclaim policy of PersistentVolume {name} to Retain"
-            )))?;
+            keep_volume(self.client, name).await?;
         }
         self.delete_claim(*ordinal, claim_uid).await?;
         let Some(pod) = self.observation.pods.get(ordinal).filter(|_| pod_uid.is_some()) else {

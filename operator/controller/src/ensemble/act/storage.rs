@@ -1,19 +1,22 @@
-//! Changes the size, the attributes and the owners of claims in place.
+//! Changes the size, the attributes and the owners of claims in place, and keeps their volumes.
 //!
 //! These changes take no member down and need no leader, so they also work when full volumes have stopped the ensemble.
 
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::api::Patch;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 use zke_api::{HISTORY_CONFLICT_ANNOTATION, Quantity, Storage};
 
-use crate::ensemble::claims::{capacity, has_history_conflict, may_be_replaced, requested_bytes};
+use crate::ensemble::claims::{
+    capacity, has_history_conflict, may_be_replaced, requested_bytes, threatened_volumes,
+};
 use crate::ensemble::earlier_releases::{claim_correction, stamp};
 use crate::ensemble::observe::Observation;
 use crate::error::Error;
 use crate::kubernetes::FIELD_MANAGER;
 use crate::kubernetes::apply::patch_params;
+use crate::kubernetes::finalizers::is_ending;
 use crate::model::ensemble::Ensemble;
 
 /// Requests the size and the attributes of the spec for each claim. A refusal for one claim does not delay the others.
@@ -125,6 +128,38 @@ pub async fn patch_claim_owners(
         }
     }
     Ok(())
+}
+
+/// Makes a volume outlive its claim.
+pub async fn keep_volume(client: &Client, name: &str) -> Result<(), Error> {
+    let patch = Patch::Merge(json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
+    let kept = Api::<PersistentVolume>::all(client.clone()).patch(name, &patch_params(), &patch).await;
+    kept.map(drop).map_err(Error::kubernetes(format!(
+        "setting the reclaim policy of PersistentVolume {name} to Retain"
+    )))
+}
+
+/// Keeps the [`threatened_volumes`], and notes them for the status. A refusal for one does not delay the others.
+pub async fn keep_threatened(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &mut Observation,
+) -> Result<(), Error> {
+    let mut due = threatened_volumes(&observation.claims, observation.replicas().unwrap_or(0));
+    due.retain(|(ordinal, name)| {
+        !observation.volumes.forbidden.contains(ordinal)
+            && !ensemble.status.kept_volumes.iter().any(|kept| kept == name)
+    });
+    // The deletion of a namespace may reach the claims before the ensemble.
+    if due.is_empty() || is_ending(client, &ensemble.names.namespace).await.unwrap_or(false) {
+        return Ok(());
+    }
+    let mut result = Ok(());
+    for (_, name) in due {
+        let kept = keep_volume(client, name).await;
+        result = result.and(kept.map(|()| observation.volumes.kept.push(name.to_owned())));
+    }
+    result
 }
 
 /// Keeps [`HISTORY_CONFLICT_ANNOTATION`] equal to the last answer of each member.

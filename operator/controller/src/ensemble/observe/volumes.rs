@@ -30,6 +30,8 @@ pub struct Volumes {
     pub class_missing: bool,
     /// The volumes in `status.keptVolumes` that were deleted.
     pub deleted: BTreeSet<String>,
+    /// The volumes that this round has kept, because their claims are marked for deletion.
+    pub kept: Vec<String>,
 }
 
 /// The key by which a node is looked up.
@@ -93,6 +95,7 @@ impl Volumes {
                 .collect(),
             class_missing,
             deleted: deleted.into_iter().flatten().collect(),
+            kept: Vec::new(),
         }
     }
 }

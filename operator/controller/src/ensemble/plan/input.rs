@@ -9,8 +9,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use zke_admin::v1::{self, LeaderStatusResponse, StatusResponse};
 use zke_api::{
-    ENSEMBLE_ID_ANNOTATION, INITIALIZED_ANNOTATION, RESTARTED_AT_ANNOTATION, RESTORED_FROM_ANNOTATION,
-    TEMPLATE_ANNOTATION,
+    ENSEMBLE_ID_ANNOTATION, RESTARTED_AT_ANNOTATION, RESTORED_FROM_ANNOTATION, TEMPLATE_ANNOTATION,
 };
 use zke_plan::{Budget, Claim, Disk, DiskState, EnsembleId, Leader, Log, MemberId, Observed, Revision};
 
@@ -143,7 +142,7 @@ impl Observation {
         Claim {
             uid: claim.uid().unwrap_or_default(),
             ensemble_id: annotations.get(ENSEMBLE_ID_ANNOTATION).and_then(|id| id.parse().ok()),
-            initialized: annotations.get(INITIALIZED_ANNOTATION).is_some_and(|value| value == "true"),
+            initialized: claims::is_initialized(claim),
             leaving: claim.metadata.deletion_timestamp.is_some(),
             restored: source.zip(restored_from).is_some_and(|(source, mark)| source.is_of(mark)),
             created_empty: claims::is_created_empty(claim, self.stateful_set.as_ref()),

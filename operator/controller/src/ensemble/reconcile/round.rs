@@ -98,8 +98,9 @@ impl Run<'_> {
         admission::examine(client, ensemble, &mut observation, &missing, &mut template).await;
         observation.resizes = resize::examine(client, ensemble, &observation, &template).await;
         outcomes.note(Part::NetworkPolicy, self.guard_ports(&template, &mut observation).await)?;
-        // Marking claims and removing their owners protects data, so it must not depend on the other calls.
-        let marked = storage::mark_conflicts(client, ensemble, &observation).await;
+        // These three calls protect data, so they must not depend on any other.
+        let kept = storage::keep_threatened(client, ensemble, &mut observation).await;
+        let marked = kept.and(storage::mark_conflicts(client, ensemble, &observation).await);
         outcomes
             .note(Part::ClaimOwners, patch_claim_owners(client, ensemble, &observation).await.and(marked))?;
         observation.lowering_failure = storage::lower_requests(client, ensemble, &observation).await;

@@ -202,7 +202,7 @@ fn recovered(
     })
 }
 
-fn append<T: PartialEq>(history: &mut Vec<T>, entry: Option<T>) {
+pub fn append<T: PartialEq>(history: &mut Vec<T>, entry: Option<T>) {
     history.extend(entry.filter(|entry| !history.contains(entry)));
     history.drain(..history.len().saturating_sub(HISTORY_MAX));
 }
