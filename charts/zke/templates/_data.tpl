@@ -78,6 +78,25 @@ whether the spec names a backup, the name of the first claim.
 {{- end }}
 {{- end }}
 
+{{/*
+Refuses an upgrade that moves the ensemble to another namespace, where it would start empty. A user may have no rights to
+search other namespaces, so only the Services beside the release are read: see namespace.yaml.
+*/}}
+{{- define "zke.refuseOtherNamespace" -}}
+{{- $namespace := include "zke.namespace" . }}
+{{- if and .Release.IsUpgrade (not (include "zke.isOwn" (list . (lookup "v1" "Service" $namespace (include "zke.fullname" .))))) }}
+  {{- $earlier := "" }}
+  {{- range (lookup "v1" "Service" .Release.Namespace "").items }}
+    {{- if include "zke.isOwn" (list $ .) }}
+      {{- $earlier = dig "metadata" "annotations" "zkensemble.dev/namespace" ($earlier | default $.Release.Namespace) . }}
+    {{- end }}
+  {{- end }}
+  {{- if and $earlier (ne $earlier $namespace) }}
+    {{- fail (print "the ensemble in the namespace " $earlier " would be replaced by an empty one in " $namespace ". Set namespaceOverride to " $earlier ". To move the data, install another release in " $namespace ", and restore a backup into it") }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Prints the ensemble that the release's Service selects with a label. Arguments: the root, the label. */}}
 {{- define "zke.served" -}}
 {{- $root := first . }}

@@ -61,6 +61,7 @@ The spec of the ZkEnsemble and the warnings, as JSON. Without the operator, plai
 Each part changes `.spec`, and prints one line for each warning.
 */}}
 {{- define "zke.translation" -}}
+{{- include "zke.refuseOtherNamespace" . }}
 {{- $table := .Files.Get "files/bitnami.yaml" | fromYaml }}
 {{- $own := (.Values.ensemble).spec | default dict | deepCopy }}
 {{- $context := dict "root" . "values" (include "zke.values" . | fromJson) "table" $table "own" $own "spec" (dict "auth" dict) "written" dict "usesOperator" (include "zke.usesOperator" .) }}

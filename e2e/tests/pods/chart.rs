@@ -307,6 +307,28 @@ fn a_refused_upgrade_of_the_chart_does_not_change_which_ensemble_is_protected() 
 
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_change_of_the_namespace_override_is_refused() -> Result<()> {
+    let (home, away) = (Scenario::open("chart-home")?, Scenario::open("chart-away")?);
+    for mode in ["useOperator=true", "useOperator=false"] {
+        let upgrade = |namespace: &str| {
+            let values = format!("--set replicaCount=0,ensemble.{mode},namespaceOverride={namespace}");
+            typed(&home, &install_or_upgrade(&home, &values))
+        };
+        for (first, others) in [(&home, [&*away.namespace, "third"]), (&away, ["", "third"])] {
+            upgrade(&first.namespace)?;
+            for other in others {
+                let said = format!("{:?}", upgrade(other));
+                ensure!(said.contains(&format!("Set namespaceOverride to {}", first.namespace)), "{said}");
+            }
+            upgrade(&first.namespace)?;
+            typed(&home, &format!("helm uninstall --namespace {} shop --wait", home.namespace))?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
 fn a_replica_count_of_zero_keeps_the_number_of_members() -> Result<()> {
     let scenario = Scenario::open("chart-zero")?;
     let helm = install_or_upgrade(&scenario, "");
