@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Error, Result};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use kube::api::{
     ApiResource, AttachParams, DeleteParams, DynamicObject, GroupVersionKind, ListParams, LogParams, Patch,
     PatchParams, PostParams,
@@ -196,13 +196,13 @@ impl Cluster {
     }
 
     /// Reads only the metadata of an object of version v1. A `…Class` or `Cluster…` belongs to no namespace.
-    pub async fn expect_exists(&self, group: &str, kind: &str, name: &str) -> Result<()> {
+    pub async fn expect_exists(&self, group: &str, kind: &str, name: &str) -> Result<ObjectMeta> {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
         let api: Api<DynamicObject> = match kind.ends_with("Class") || kind.starts_with("Cluster") {
             true => Api::all_with(self.client.clone(), &resource),
             false => Api::namespaced_with(self.client.clone(), &self.namespace, &resource),
         };
-        self.call(&format!("read {kind} {name}"), api.get_metadata(name)).await.map(drop)
+        Ok(self.call(&format!("read {kind} {name}"), api.get_metadata(name)).await?.metadata)
     }
 
     pub fn manifest<K: Kind>(&self, name: &str, inherited: ExtraMetadata, spec: Value) -> DynamicObject {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kube::api::ObjectMeta;
 use serde_json::Value;
 
 const OWN_CERTIFICATE: &str = "the operator issues the TLS certificate, and clients need its new CA";
@@ -42,6 +43,18 @@ pub enum IfMissing {
     PodsWait,
     ImageMayFail,
     VolumesWait,
+}
+
+impl Need {
+    /// Returns a warning if the object, which has this metadata, may be deleted with a Helm release.
+    pub fn shared_with_release(&self, found: &ObjectMeta) -> Option<String> {
+        let (Self { kind, name, .. }, annotations) = (self, found.annotations.as_ref()?);
+        // An object for the whole cluster is not part of the original's release.
+        let release = annotations.get("meta.helm.sh/release-name").filter(|_| found.namespace.is_some())?;
+        Some(format!(
+            "the new ensemble also uses {kind} {name}, which helm uninstall {release} may delete: name a copy in its spec before that"
+        ))
+    }
 }
 
 pub fn needs(spec: &Value) -> BTreeSet<Need> {

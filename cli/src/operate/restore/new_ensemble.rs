@@ -1,20 +1,24 @@
 //! `restore --to`: collects what the cluster and the backup know, and creates the new ZkEnsemble.
 
 use anyhow::{Context as _, Result};
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
+use rustls::client::verify_server_name;
+use rustls::pki_types::ServerName;
+use rustls::server::ParsedCertificate;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use zke_api::{ExtraMetadata, NAME_LABEL, RESTORED_FROM_ANNOTATION, RecordedSpec, ZkEnsemble, ZkUser};
+use zke_net::pem;
 use zke_report::RESTART_ADVICE;
 
 use super::needs::{Need, needs};
-use super::spec::{Draft, Sources};
+use super::spec::{CERTIFICATE, Draft, Sources};
 use super::{Origin, Restore, print_manifest};
 use crate::exit::{Exit, sentence};
 use crate::operate::readiness;
 use crate::output::{self, Format};
 use crate::reach::ConnectOptions;
-use crate::reach::cluster::{Cluster, name_of};
+use crate::reach::cluster::{Cluster, name_of, secret_values};
 
 pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Format) -> Result<()> {
     let cluster = Cluster::connect(place).await?;
@@ -27,7 +31,8 @@ pub async fn run(place: &ConnectOptions, asked: &Restore, name: &str, format: Fo
     let origin = asked.origin(place, &cluster).await?;
     let bootstrap = json!({"restore": asked.source(&origin)?});
     let sources = sources(place, &cluster, asked, origin).await?;
-    let draft = Draft::new(&asked.new, &sources);
+    let mut draft = Draft::new(&asked.new, &sources);
+    separate(&cluster, &mut draft, name).await?;
     let missing = missing(&cluster, &draft.spec).await?;
     let (mut spec, warnings) = draft.finish(&missing, &users(&cluster, name).await?)?;
     warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
@@ -85,11 +90,47 @@ async fn ensemble(cluster: &Cluster, name: &str) -> Result<Value> {
     }
 }
 
+/// Makes the draft fit its new name, and keeps it away from the clients of the original.
+async fn separate(cluster: &Cluster, draft: &mut Draft<'_>, name: &str) -> Result<()> {
+    match cluster.list::<Service>("").await {
+        Err(error) if Exit::of(&error) == Exit::Denied => draft.leave_services(None),
+        services => draft.leave_services(Some(&services?)),
+    }
+    let Some(secret) = draft.spec.pointer(CERTIFICATE).and_then(|it| it["name"].as_str()) else {
+        return Ok(());
+    };
+    let chain = match cluster.get::<Secret>(secret).await {
+        // `missing` reports it.
+        Err(error) if Exit::of(&error) == Exit::NotFound => return Ok(()),
+        Err(error) if Exit::of(&error) == Exit::Denied => None,
+        secret => secret_values(secret?)?.remove("tls.crt"),
+    };
+    let host = format!("{name}-client.{}.svc", cluster.namespace);
+    if !chain.is_some_and(|chain| covers(&chain, &host)) {
+        draft.lack_certificate_for(&host);
+    }
+    Ok(())
+}
+
+/// Whether the first certificate of a chain in PEM is valid for this host name.
+pub(super) fn covers(chain: &str, host: &str) -> bool {
+    let (Ok(der), Ok(host)) = (pem::first_certificate(chain.as_bytes()), ServerName::try_from(host)) else {
+        return false;
+    };
+    ParsedCertificate::try_from(&der).is_ok_and(|certificate| verify_server_name(&certificate, &host).is_ok())
+}
+
 /// Returns the needed objects that do not exist. One that the user may not read stays in the spec.
 async fn missing(cluster: &Cluster, spec: &Value) -> Result<Vec<Need>> {
     let mut missing = Vec::new();
     for need in needs(spec) {
-        let Err(error) = cluster.expect_exists(need.group, need.kind, &need.name).await else { continue };
+        let error = match cluster.expect_exists(need.group, need.kind, &need.name).await {
+            Ok(found) => {
+                need.shared_with_release(&found).iter().for_each(|warning| output::warn(warning));
+                continue;
+            }
+            Err(error) => error,
+        };
         match Exit::of(&error) {
             Exit::NotFound => missing.push(need),
             Exit::Denied => output::note(&format!(

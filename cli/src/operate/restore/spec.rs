@@ -2,7 +2,7 @@
 //! error names. This module is pure.
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use zke_api::version;
 
 use super::NewEnsemble;
@@ -16,6 +16,10 @@ const NOT_INHERITED: [&str; 3] = ["/suspend", "/hibernate", "/services"];
 /// The fields from which a backup omits values.
 const INCOMPLETE: [&str; 4] =
     ["/podTemplate", "/server/extraConfig", "/storage/claimMetadata", "/inheritedMetadata"];
+/// The labels that the operator gives to the members of every ensemble.
+const COMMON_LABELS: [(&str, &str); 2] =
+    [("app.kubernetes.io/name", "zkd"), ("app.kubernetes.io/managed-by", "zke-operator")];
+pub const CERTIFICATE: &str = "/tls/client/secretRef";
 /// The fields that protect an ensemble, with the value that does so.
 const PROTECTIONS: [(&str, &str); 4] = [
     ("/tls/client/mode", "\"Required\""),
@@ -49,9 +53,8 @@ pub struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub fn new(asked: &'a NewEnsemble, sources: &'a Sources) -> Self {
-        let (spec, warnings) =
-            (sources.original["spec"].clone(), Vec::from_iter(shared_with_release(&sources.original)));
-        let mut draft = Self { asked, sources, spec, obstacles: Vec::new(), losses: Vec::new(), warnings };
+        let (spec, [obstacles, losses, warnings]) = (sources.original["spec"].clone(), Default::default());
+        let mut draft = Self { asked, sources, spec, obstacles, losses, warnings };
         if !sources.recorded.is_null() {
             draft.use_record();
         } else if draft.spec.is_null() {
@@ -74,6 +77,43 @@ impl<'a> Draft<'a> {
         draft.drop_old_version();
         draft.apply_arguments();
         draft
+    }
+
+    /// Drops the labels by which Services would send clients of the original to the new members. `services` is `None` if
+    /// the user may not list them.
+    pub fn leave_services(&mut self, services: Option<&[Value]>) {
+        let labels = self.spec.pointer_mut("/podTemplate/metadata/labels").and_then(Value::as_object_mut);
+        let Some(labels) = labels.filter(|_| !self.sources.original.is_null()) else { return };
+        let mut dropped: Vec<_> = labels.keys().cloned().collect();
+        let cause = services.map_or("you may not list the Services".to_owned(), |services| {
+            let selecting: Vec<_> = services.iter().filter(|service| selects(service, labels)).collect();
+            dropped.retain(|key| selecting.iter().any(|it| !it["spec"]["selector"][key].is_null()));
+            format!(
+                "Services select them ({})",
+                Vec::from_iter(selecting.into_iter().map(name_of)).join(", ")
+            )
+        });
+        labels.retain(|key, _| !dropped.contains(key));
+        if !dropped.is_empty() {
+            self.warnings.push(format!(
+                "the pods' labels {} are not copied, because {cause}: add them to spec.podTemplate when clients should use this ensemble",
+                dropped.join(", ")
+            ));
+        }
+    }
+
+    /// Handles a certificate of the spec that is not known to cover `host`. If the original is gone, its clients may reach
+    /// the new ensemble under the old names, so they still need that certificate.
+    pub fn lack_certificate_for(&mut self, host: &str) {
+        let secret = self.spec["tls"]["client"]["secretRef"]["name"].as_str().unwrap_or_default();
+        let advice = match self.sources.original.is_null() {
+            true => "give zke one of its names with --server-name, or remove spec.tls.client.secretRef",
+            false => "the operator issues another one",
+        };
+        self.warnings.push(format!("found no certificate for {host} in Secret {secret}: {advice}"));
+        if !self.sources.original.is_null() {
+            self.set(CERTIFICATE, None);
+        }
     }
 
     /// Returns the spec and the warnings, or an error that names all problems. `users` are the ZkUsers of the new ensemble.
@@ -229,6 +269,15 @@ impl<'a> Draft<'a> {
     }
 }
 
+/// Whether a Service selects the members of any ensemble whose spec has these labels.
+fn selects(service: &Value, labels: &Map<String, Value>) -> bool {
+    let has = |(key, value): (&String, &Value)| match labels.get(key) {
+        Some(given) => given == value,
+        None => COMMON_LABELS.iter().any(|common| key == common.0 && value == common.1),
+    };
+    service["spec"]["selector"].as_object().is_some_and(|all| !all.is_empty() && all.iter().all(has))
+}
+
 fn dotted(field: &str) -> String {
     format!("spec{}", field.replace('/', "."))
 }
@@ -242,25 +291,6 @@ fn may_affect_security(path: &str) -> bool {
         }
         None => path == "spec.podTemplate" || path.starts_with("spec.server."),
     }
-}
-
-/// Returns a warning if a copy of this ensemble needs objects that may be deleted with its Helm release.
-fn shared_with_release(source: &Value) -> Option<String> {
-    let release = source["metadata"]["annotations"]["meta.helm.sh/release-name"].as_str()?;
-    let fields = [
-        ("Secret", "/spec/auth/usersSecretRef/name"),
-        ("ServiceAccount", "/spec/podTemplate/spec/serviceAccountName"),
-    ];
-    let shared: Vec<_> = fields
-        .iter()
-        .filter_map(|(kind, field)| Some(format!("{kind} {}", source.pointer(field)?.as_str()?)))
-        .collect();
-    (!shared.is_empty()).then(|| {
-        format!(
-            "the new ensemble also uses {}, which helm uninstall {release} may delete: name copies in its spec before that",
-            shared.join(" and ")
-        )
-    })
 }
 
 /// Returns the spec for the backup of a deleted ensemble. The nodes may be unable to pull the default image, so it names
@@ -279,16 +309,6 @@ fn default_spec(backup: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_restore_warns_of_a_secret_that_belongs_to_a_helm_release() {
-        let mut source = json!({"spec": {"auth": {"usersSecretRef": {"name": "passwords"}}}});
-        assert_eq!(shared_with_release(&source), None);
-        source["metadata"] = json!({"annotations": {"meta.helm.sh/release-name": "shop"}});
-        assert!(
-            shared_with_release(&source).unwrap().contains("Secret passwords, which helm uninstall shop")
-        );
-    }
 
     #[test]
     fn a_version_that_is_too_old_is_left_to_the_operator() {

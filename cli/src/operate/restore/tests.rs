@@ -3,6 +3,7 @@
 use clap::Parser;
 use serde_json::json;
 use zke_api::{RecordedSpec, ZkEnsembleSpec, ZkRestoreSpec};
+use zke_test_ca::{Certified, for_hosts};
 
 use super::needs::needs;
 use super::request::{Progress, progress};
@@ -137,6 +138,66 @@ fn omitted_values_come_from_the_original_or_are_named() {
         let (spec, _) = decide("", &Sources { original: json!({"spec": old}), ..recorded(&old) }, &[], &[]);
         assert_eq!(spec["podTemplate"], old["podTemplate"]);
     }
+}
+
+#[test]
+fn a_copy_beside_its_original_drops_only_the_labels_that_would_attract_clients() {
+    let mut old = secure();
+    old["podTemplate"] =
+        json!({"metadata": {"labels": {"app": "pulsar", "release": "shop", "team": "a", "tier": "db"}}});
+    let service = |name, selector| json!({"metadata": {"name": name}, "spec": {"selector": selector}});
+    let services = [
+        service("pulsar-zk", json!({"app": "pulsar", "release": "shop", "app.kubernetes.io/name": "zkd"})),
+        service("web", json!({"app": "web", "team": "a"})),
+        service("zk-client", json!({"zkensemble.dev/name": "zk", "tier": "db"})),
+        service("external", Value::Null),
+    ];
+    let asked = parse("--to new").unwrap();
+    for (original, services, kept, words) in [
+        (json!({"spec": old}), Some(&services[..]), "team tier", "Services select them (pulsar-zk)"),
+        (json!({"spec": old}), None, "", "may not list the Services"),
+        (json!({"spec": old}), Some(&services[1..]), "app release team tier", ""),
+        (Value::Null, Some(&services[..]), "app release team tier", ""),
+    ] {
+        let sources = Sources { original, ..recorded(&old) };
+        let mut draft = Draft::new(&asked.new, &sources);
+        draft.leave_services(services);
+        let (spec, warnings) = draft.finish(&[], &[]).unwrap();
+        let labels = spec["podTemplate"]["metadata"]["labels"].as_object().unwrap();
+        assert_eq!(Vec::from_iter(labels.keys().map(String::as_str)).join(" "), kept);
+        let text = warnings.concat();
+        assert!(text.contains(words) && text.contains("not copied") != words.is_empty(), "{text}");
+    }
+}
+
+#[test]
+fn a_copy_beside_its_original_gets_its_own_certificate_unless_the_old_one_covers_it() {
+    let host = "new-client.shop.svc";
+    let covers = |name| new_ensemble::covers(&Certified::ca().issue(for_hosts(&[name])).pem(), host);
+    assert_eq!([host, "*.shop.svc", "zk-client.shop.svc"].map(covers), [true, true, false]);
+    let mut old = secure();
+    old["tls"]["client"] = json!({"mode": "Required", "secretRef": {"name": "own"}});
+    let asked = parse("--to new").unwrap();
+    for (original, secret, words) in
+        [(json!({"spec": old}), None, "ConfigMap new-trust"), (Value::Null, Some("own"), "--server-name")]
+    {
+        let sources = Sources { original, ..recorded(&old) };
+        let mut draft = Draft::new(&asked.new, &sources);
+        draft.lack_certificate_for(host);
+        let (spec, warnings) = draft.finish(&[], &[]).unwrap();
+        let tls = &spec["tls"]["client"];
+        assert_eq!((tls["mode"].as_str(), tls["secretRef"]["name"].as_str()), (Some("Required"), secret));
+        assert!(warnings.concat().contains(words), "{warnings:?}");
+    }
+}
+
+#[test]
+fn only_an_object_of_a_helm_release_is_named_as_shared() {
+    let need = needs(&json!({"tls": {"client": {"secretRef": {"name": "crt"}}}})).pop_first().unwrap();
+    let warning = |metadata| need.shared_with_release(&serde_json::from_value(metadata).unwrap());
+    assert_eq!(warning(json!({"namespace": "shop", "annotations": {"own": "yes"}})), None);
+    let of_helm = json!({"namespace": "shop", "annotations": {"meta.helm.sh/release-name": "shop"}});
+    assert!(warning(of_helm).unwrap().contains("Secret crt, which helm uninstall shop"));
 }
 
 #[test]
