@@ -100,8 +100,10 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
     };
     if asked.no_encryption {
         destination.as_object_mut().map(|fields| fields.remove("encryption"));
-    } else if location.is_some() && destination["encryption"].is_null() {
-        inherit_encryption(managed, &mut destination).await?;
+    } else if location.is_some() {
+        inherit_encryption(managed, &mut destination).await.context(
+            "no backup was begun, because the encryption of the schedule is unknown: add --encryption-secret or --no-encryption",
+        )?;
     }
     expect_secrets(target, asked, service, &managed.cluster, &destination).await?;
     // The wait would fail too, but leave a ZkBackup behind. Without a wait, the claim may be created later.
@@ -130,11 +132,12 @@ pub async fn run(target: &Target<'_>, asked: &Backup, format: Format) -> Result<
     asked.wait.follow(&name, &output::progress("backing up", None), format, poll).await
 }
 
-/// Gives a destination the encryption of the ensemble's schedules, if one of them has any.
-async fn inherit_encryption(managed: &Managed, destination: &mut Value) -> Result<()> {
-    let schedules = managed.referring::<ZkBackupSchedule>().await.context(
-        "no backup was begun, because the encryption of the schedule is unknown: add --encryption-secret or --no-encryption",
-    )?;
+/// Gives a destination without encryption that of the ensemble's schedules, if one of them has any.
+pub(super) async fn inherit_encryption(managed: &Managed, destination: &mut Value) -> Result<()> {
+    if !destination["encryption"].is_null() {
+        return Ok(());
+    }
+    let schedules = managed.referring::<ZkBackupSchedule>().await?;
     let inherited = schedules.iter().rev().find_map(|schedule| {
         Some((name_of(schedule), schedule.pointer("/spec/template/destination/encryption")?))
     });

@@ -10,7 +10,7 @@ use zke_report::RESTART_ADVICE;
 use super::request::Request;
 use super::{Origin, Restore, by_pod, print_manifest};
 use crate::exit::Exit;
-use crate::operate::backup::warn_of_less_protection;
+use crate::operate::backup::{inherit_encryption, warn_of_less_protection};
 use crate::operate::{done, stored};
 use crate::output::{self, Format};
 use crate::reach::cluster::Cluster;
@@ -26,10 +26,15 @@ pub async fn run(target: &Target<'_>, asked: &Restore, format: Format) -> Result
         }
     };
     let origin = asked.origin(target.place, &managed.cluster).await?;
-    let request = Request::new(managed, spec(asked, &origin)?)?;
+    let mut request = Request::new(managed, spec(asked, &origin)?)?;
     let owner = owner(&origin, &asked.compare_protection(target.place, &origin, managed).await?);
     expect_own_destination(asked, owner.as_deref(), &managed.full_name())?;
-    if let Some(destination) = request.spec.pointer("/safetyBackup/destination") {
+    if let Some(destination) = request.spec.pointer_mut("/safetyBackup/destination") {
+        if asked.whole.safety_backup_to.is_some() {
+            inherit_encryption(managed, destination).await.context(
+                "nothing was changed, because the encryption of the schedule is unknown: add --encryption-secret, or remove --safety-backup-to",
+            )?;
+        }
         warn_of_less_protection(managed, destination).await;
     }
     if asked.dry_run {
