@@ -107,7 +107,7 @@ impl<'a> Draft<'a> {
     pub fn lack_certificate_for(&mut self, host: &str) {
         let secret = self.spec["tls"]["client"]["secretRef"]["name"].as_str().unwrap_or_default();
         let advice = match self.sources.original.is_null() {
-            true => "give zke one of its names with --server-name, or remove spec.tls.client.secretRef",
+            true => "pass one of its names with --server-name, or remove spec.tls.client.secretRef",
             false => "the operator issues another one",
         };
         self.warnings.push(format!("found no certificate for {host} in Secret {secret}: {advice}"));
