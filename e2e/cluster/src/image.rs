@@ -360,13 +360,27 @@ pub fn shared_libraries<'a>(binaries: impl Iterator<Item = &'a PathBuf>) -> Resu
     let library = |line: &str| {
         let line = line.trim();
         let path = line.split_once(" => ").map_or(line, |(_, path)| path).split(" (0x").next()?;
-        path.starts_with('/').then(|| PathBuf::from(path))
+        path.starts_with('/').then(|| without_parents(Path::new(path)))
     };
     let mut libraries: Vec<_> =
         text.lines().filter(|line| line.contains(" (0x")).filter_map(library).collect();
     libraries.sort();
     libraries.dedup();
     Ok(libraries)
+}
+
+/// Resolves each `..`, which a search path relative to a program leaves, and which a layer must not have. Links stay,
+/// because the loader looks for their names.
+fn without_parents(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path {
+        if part == ".." {
+            plain.pop();
+        } else {
+            plain.push(part);
+        }
+    }
+    plain
 }
 
 /// The architecture of this machine, as OCI and Go name it.
