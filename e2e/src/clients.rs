@@ -47,7 +47,7 @@ const DESCRIBE: &str = "
 import json, os, sys, sysconfig, kazoo
 print(json.dumps({
     'interpreter': os.path.realpath(sys.executable),
-    'library': sysconfig.get_path('stdlib'),
+    'library': os.path.realpath(sysconfig.get_path('stdlib')),
     'kazoo': os.path.dirname(kazoo.__file__),
 }))";
 
