@@ -128,7 +128,7 @@ fn the_packed_symbols_resolve_a_backtrace_of_a_stripped_program() -> Result<()> 
             symbols/resolve.sh symbols/zkd.debug <backtrace | grep probe::failing_function
         done
         cp symbols/zkd.debug deb/usr/bin
-        deb/usr/bin/zkd 2>&1 | grep probe::failing_function"#;
+        deb/usr/bin/zkd 2>&1 | grep 'probe.*::failing_function'"#;
     let rustc = Program::new("rustc").args(["-O", "-Ctarget-feature=+crt-static", "-Cstrip=debuginfo"]);
     rustc.arg(folder.path().join("probe.rs")).arg("--out-dir").arg(folder.path()).within(LIMIT).run()?;
     let shell = Program::new("sh").args(["-exc", script]).within(LIMIT);

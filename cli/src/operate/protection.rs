@@ -5,7 +5,7 @@ use zke_report::Protection;
 
 /// Returns a warning if the ensemble `name` with the spec `has` lacks a protection of the spec `had`.
 pub fn of_restore(had: &Value, has: &Value, name: &str) -> Option<String> {
-    let lost = Protection::of(had).lost_in(Protection::of(has));
+    let (lost, _) = Protection::of(had).lost_in(Protection::of(has));
     (!lost.is_empty()).then(|| {
         format!(
             "the data gets less protection than it had: {name} lacks {}. To keep that protection, set \

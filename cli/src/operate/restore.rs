@@ -13,6 +13,7 @@ mod subtree;
 mod tests;
 mod until;
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
@@ -148,6 +149,12 @@ pub async fn run(place: &ConnectOptions, mut asked: Restore, format: Format) -> 
         Some(End::Moment(until)) if place.is_kubernetes() => until::choose(place, &mut asked, until).await?,
         Some(End::Moment(_)) => {}
         end if asked.latest || end.is_some() && !names_one => latest::choose(place, &mut asked).await?,
+        _ if !place.is_kubernetes() && Path::new(asked.backup()).is_dir() => {
+            let folder = asked.backup();
+            return Err(Exit::Usage.because(format!(
+                "{folder} is not an archive: add --latest, or name one of the files that zke backups {folder} lists"
+            )));
+        }
         _ => {}
     }
     let asked = &asked;

@@ -104,6 +104,7 @@ fn the_latest_backup_is_restored_and_old_ones_are_pruned() -> Result<()> {
         json!([listed[1]["znodes"], listed[2]["znodes"], listed[3]["purpose"]]),
         json!([10, 11, "Safety"])
     );
+    shell.expect("zke restore b --path /app", &["add --latest", "[exit 2]"])?;
     let latest = "zke restore b --latest --path /app";
     shell.expect(
         &format!("{latest} --region x"),

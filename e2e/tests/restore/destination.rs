@@ -68,6 +68,12 @@ fn archives_on_a_claim_are_listed_reported_restored_and_pruned_without_their_obj
         &["1 backup deleted, 3 kept", "schedule rare manages it"],
     )?;
     ensure!(!zke(&scenario, "backups --schedule rare")?.contains("/older-"));
+
+    zke(&scenario, "backup --to pvc://vault/elsewhere --name newest")?;
+    scenario.run("wait zke/zk --for=jsonpath={.status.backup.lastBackup}=newest")?;
+    let restore = |source: &str| format!("restore {source} --to copy --dry-run");
+    says(&scenario, &format!("{} 2>&1 || true", restore("--latest")), &["Write newest instead of --latest"])?;
+    says(&scenario, &restore("newest"), &["name: newest"])?;
     ensure!(!scenario.run("get pods --output=name")?.contains("zke-reader"), "a pod is left");
     Ok(())
 }

@@ -29,18 +29,26 @@ impl Protection {
 
     /// Names the protections that are not on by default.
     pub fn names(self) -> Vec<&'static str> {
-        self.lost_in(Self { acls: true, ..Self::default() })
+        self.lost_in(Self { acls: true, ..Self::default() }).0
     }
 
-    /// Names the protections that `other` lacks.
-    pub fn lost_in(self, other: Self) -> Vec<&'static str> {
+    /// Returns the names of the protections that `other` lacks, and the settings of a spec that give them.
+    pub fn lost_in(self, other: Self) -> (Vec<&'static str>, Vec<&'static str>) {
+        let mode = if self.only_tls { "tls.client.mode: Required" } else { "tls.client.mode: Optional" };
         let all = [
-            ("TLS", self.tls, other.tls),
-            ("the refusal of plain text", self.only_tls, other.only_tls),
-            ("required logins", self.logins, other.logins),
-            ("required client certificates", self.client_certificates, other.client_certificates),
-            ("the check of ACLs", self.acls, other.acls),
+            (self.tls && !other.tls, "TLS", mode),
+            (self.only_tls && !other.only_tls, "the refusal of plain text", mode),
+            (self.logins && !other.logins, "required logins", "auth.requireAuthentication: true"),
+            (
+                self.client_certificates && !other.client_certificates,
+                "required client certificates",
+                "auth.requireClientCert: true",
+            ),
+            (self.acls && !other.acls, "the check of ACLs", "auth.enforceAcl: true"),
         ];
-        all.into_iter().filter_map(|(name, had, has)| (had && !has).then_some(name)).collect()
+        let (names, mut settings): (Vec<_>, Vec<_>) =
+            all.into_iter().filter_map(|(is_lost, name, setting)| is_lost.then_some((name, setting))).unzip();
+        settings.dedup();
+        (names, settings)
     }
 }

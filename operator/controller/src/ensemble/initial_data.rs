@@ -399,13 +399,14 @@ impl Files {
 
 /// Returns why the spec must not get data that `had` this protection. `None` if it may.
 fn lost_protection(ensemble: &Ensemble, had: Protection) -> Option<String> {
-    let lost = had.lost_in(Protection::of(&json!(ensemble.spec)));
+    let (lost, settings) = had.lost_in(Protection::of(&json!(ensemble.spec)));
     let is_accepted = ensemble.restore().is_some_and(|restore| restore.accept_insecure);
     (!lost.is_empty() && !is_accepted).then(|| {
         format!(
-            "LessProtection: the ensemble that was backed up had {}, which this spec lacks. Set spec.tls and spec.auth \
-             as that ensemble had them. To serve the data without them, set spec.bootstrap.restore.acceptInsecure to true",
-            lost.join(", ")
+            "LessProtection: the ensemble that was backed up had {}, which this spec lacks. Add {} to the spec. To serve \
+             the data without that, set spec.bootstrap.restore.acceptInsecure to true",
+            lost.join(", "),
+            settings.join(" and ")
         )
     })
 }

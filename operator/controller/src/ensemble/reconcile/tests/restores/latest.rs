@@ -58,7 +58,10 @@ async fn a_new_ensemble_waits_for_the_recorded_protection_or_for_consent() {
     let checking = complete(&searching().await, SEARCH, &report).after(1).await;
     let refused = complete(&checking, FIRST_CHECK, &report).after(4).await;
     let said = refused.said(ENSEMBLE, "Stalled");
-    assert!(said.contains("had required logins, which") && said.contains("acceptInsecure"), "{said}");
+    assert!(
+        said.contains("Add auth.requireAuthentication: true to") && said.contains("acceptInsecure"),
+        "{said}"
+    );
     assert_eq!(refused.count("statefulsets/"), 0);
     for way_on in [
         json!({"auth": {"requireAuthentication": true}}),
