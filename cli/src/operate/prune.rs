@@ -286,7 +286,8 @@ mod tests {
             (json!({"s3": file("other", "p/0a/old.zks.age"), "until": "0x10"}), false),
             (json!({"until": "0x10"}), true),
             (json!({"latest": latest("p"), "until": "latest"}), true),
-            (json!({"latest": latest("q"), "until": "latest"}), false),
+            (json!({"latest": latest("p")}), true),
+            (json!({"latest": latest("q")}), false),
         ] {
             assert_eq!(is_kept(&[json!({"spec": source})], &[]), expected, "{source}");
             assert!(!is_kept(&[json!({"spec": source, "status": {"phase": "Succeeded"}})], &[]), "{source}");

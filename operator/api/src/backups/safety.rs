@@ -70,7 +70,7 @@ impl Archive<'_> {
     fn may_be_replayed(&self, source: &Value) -> bool {
         let latest = || Destination::deserialize(&source["latest"]["destination"]).ok();
         let bucket = named_file(source).map(|file| file.destination).or_else(latest);
-        !source["until"].is_null()
+        !(source["until"].is_null() && source["latest"].is_null())
             && !self.address.starts_with("pvc://")
             && bucket.is_none_or(|bucket| Path::new(self.address).starts_with(bucket.address()))
     }
