@@ -183,6 +183,9 @@ fn survive_a_disaster(shell: &Shell, scenario: &Scenario) -> Result<()> {
     shell.expect("zke backup --to backupz --name first", &["no backup was begun", "[exit 1]"])?;
     shell.expect("zke backup --to backups --name first", &["contains all data up to zxid 0x"])?;
     shell.expect("zke recover --dry-run", &["No recovery is needed"])?;
+    shell.expect("zke restore first --to second --replicas 1", &["ask for list on services", "[exit 2]"])?;
+    allow(scenario, "services", "--verb=list --resource=services")?;
+    shell.eventually("kubectl get services", &["zk-client"])?;
     scenario.run("delete pvc/data-zk-0 pvc/data-zk-2 pod/zk-0 pod/zk-2 --wait=false")?;
     shell.expect("zke restore first --to second --replicas 1 && zke -e second get /app/a/b", &["world"])?;
     shell.expect("zke status", &["second, zk", "[exit 2]"])?;

@@ -83,21 +83,27 @@ impl<'a> Draft<'a> {
     /// the user may not list them.
     pub fn leave_services(&mut self, services: Option<&[Value]>) {
         let labels = self.spec.pointer_mut("/podTemplate/metadata/labels").and_then(Value::as_object_mut);
-        let Some(labels) = labels.filter(|_| !self.sources.original.is_null()) else { return };
+        let Some(labels) = labels.filter(|labels| !labels.is_empty() && !self.sources.original.is_null())
+        else {
+            return;
+        };
+        // Dropping all labels is no way out, because a policy of the cluster may require one.
+        let Some(services) = services else {
+            return self.obstacles.push(
+                "you may not list the Services, so the pods' labels could send clients of the original to the copy: \
+                 ask for list on services, or write the ZkEnsemble yourself, as in docs/tasks/restore-new.md"
+                    .to_owned(),
+            );
+        };
+        let selecting: Vec<_> = services.iter().filter(|service| selects(service, labels)).collect();
         let mut dropped: Vec<_> = labels.keys().cloned().collect();
-        let cause = services.map_or("you may not list the Services".to_owned(), |services| {
-            let selecting: Vec<_> = services.iter().filter(|service| selects(service, labels)).collect();
-            dropped.retain(|key| selecting.iter().any(|it| !it["spec"]["selector"][key].is_null()));
-            format!(
-                "Services select them ({})",
-                Vec::from_iter(selecting.into_iter().map(name_of)).join(", ")
-            )
-        });
+        dropped.retain(|key| selecting.iter().any(|it| !it["spec"]["selector"][key].is_null()));
         labels.retain(|key, _| !dropped.contains(key));
         if !dropped.is_empty() {
             self.warnings.push(format!(
-                "the pods' labels {} are not copied, because {cause}: add them to spec.podTemplate when clients should use this ensemble",
-                dropped.join(", ")
+                "the pods' labels {} are not copied, because Services select them ({}): add them to spec.podTemplate when clients should use this ensemble",
+                dropped.join(", "),
+                Vec::from_iter(selecting.into_iter().map(name_of)).join(", ")
             ));
         }
     }

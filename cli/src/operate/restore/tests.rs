@@ -155,7 +155,7 @@ fn a_copy_beside_its_original_drops_only_the_labels_that_would_attract_clients()
     let asked = parse("--to new").unwrap();
     for (original, services, kept, words) in [
         (json!({"spec": old}), Some(&services[..]), "team tier", "Services select them (pulsar-zk)"),
-        (json!({"spec": old}), None, "", "may not list the Services"),
+        (Value::Null, None, "app release team tier", ""),
         (json!({"spec": old}), Some(&services[1..]), "app release team tier", ""),
         (Value::Null, Some(&services[..]), "app release team tier", ""),
     ] {
