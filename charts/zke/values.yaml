@@ -1,4 +1,6 @@
 # These values have the names of Bitnami's ZooKeeper chart, except for `ensemble` and `backup`. Other values cause a warning.
+# The switches for logins, TLS and the NetworkPolicy are null, so that `helm upgrade` can tell an omission from a wish. It refuses
+# to remove a protection unless the values say so.
 
 ensemble:
   # If true, the chart runs a StatefulSet with the immutable fields of Bitnami's chart, and no operator. It then needs no CRD,
@@ -90,8 +92,8 @@ jvmFlags: ""
 
 auth:
   client:
-    # SASL DIGEST-MD5.
-    enabled: false
+    # SASL DIGEST-MD5. false when not set.
+    enabled: null
     # Separated by commas. Other clients are refused. Without serverPasswords, each user keeps its password, and a new
     # user gets a random one.
     serverUsers: ""
@@ -106,9 +108,10 @@ auth:
 
 tls:
   client:
-    enabled: false
-    # Whether clients show a certificate: none, want or need. With the operator, none also refuses a certificate of an unknown CA.
-    auth: none
+    # false when not set.
+    enabled: null
+    # Whether clients show a certificate: none (when not set), want or need. With the operator, none also refuses a certificate of an unknown CA.
+    auth: null
     # A Secret with tls.crt, tls.key and ca.crt. When empty, the operator creates the certificate.
     existingSecret: ""
     # With Helm only and without existingSecret: Helm creates the Secret FULLNAME-client-crt.
@@ -139,8 +142,8 @@ service:
   type: ClusterIP
   ports: {client: 2181, tls: 3181}
   nodePorts: {client: "", tls: ""}
-  # Accept only TLS.
-  disableBaseClientPort: false
+  # Accept only TLS. false when not set.
+  disableBaseClientPort: null
   annotations: {}
   clusterIP: ""
   loadBalancerIP: ""
@@ -154,8 +157,11 @@ service:
 
 networkPolicy:
   enabled: true
-  # If false, clients need the label FULLNAME-client=true, or the labels below.
-  allowExternal: true
+  # If false, clients need the label FULLNAME-client=true, or the labels below. When not set, everybody may connect, unless
+  # your own policies select the members. See "NetworkPolicies" in docs/tasks/subchart.md.
+  allowExternal: null
+  # With Helm only: true allows all outgoing connections, and false only those to the members, to DNS, and extraEgress.
+  allowExternalEgress: null
   ingressNSMatchLabels: {}
   ingressNSPodMatchLabels: {}
 

@@ -77,11 +77,12 @@ weakening: [skipACL, superUser, '\w+Provider[.]super', 'ssl[.]clientAuth=(none|w
   '(sessionRequireClientSASLAuth|enforce[.]auth[.]enabled|audit[.]enable)=(false|no)',
   'DigestAuthenticationProvider[.]enabled=(true|yes)']
 
-# Patterns for the settings KEY=VALUE that ask for security which the chart does not take from them. Without the operator,
-# they are refused.
-securing: ['(ZOO_CFG_)?(sslQuorum|quorum[._]auth[._]\w+|ssl[._](crl|ocsp|clientHostnameVerification))=(true|yes)',
+# Patterns for the settings KEY=VALUE that ask for security which the chart does not take from them. They are refused.
+securing: ['(ZOO_CFG_)?ssl[._](crl|ocsp|clientHostnameVerification)=(true|yes)',
   '(ZOO_CFG_)?(secureClientPort|ssl[._](keyStore|trustStore)[._]location)=', 'java[.]security[.]auth[.]login[.]config=',
-  'ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_(CLIENT|QUORUM)_ENABLE)=(true|yes|1)']
+  'ZOO_(ENABLE_AUTH|TLS_CLIENT_ENABLE)=(true|yes|1)']
+# The same for the members' port. They are refused only with Helm only, because the operator's members always use mutual TLS.
+securingMembers: ['(ZOO_CFG_)?(sslQuorum|quorum[._]auth[._]\w+)=(true|yes)', 'ZOO_(ENABLE_QUORUM_AUTH|TLS_QUORUM_ENABLE)=(true|yes|1)']
 
 # Variables that name another zoo.cfg, or a file with the servers or the logins.
 fromFiles: '^(ZOOCFG(DIR)?|ZOO_CONF_(DIR|FILE)|(ALLOW_ANONYMOUS_LOGIN|ZOO_(SERVERS|SERVER_(ID|USERS|PASSWORDS)|PEER_TYPE|DATA_LOG_DIR|ENABLE_(QUORUM_)?AUTH|TLS_(CLIENT|QUORUM)_ENABLE))_FILE)$'
@@ -101,6 +102,13 @@ variables:
   ZOO_4LW_COMMANDS_WHITELIST: 4lw.commands.whitelist
   ZOO_SNAPCOUNT: snapCount
   ZOO_TLS_CLIENT_AUTH: ssl.clientAuth
+
+# The annotations of pods that name a container. The two groups of a pattern for keys surround the name.
+containerReferences:
+  keys: ['^(ad[.]datadoghq[.]com/|service-discovery[.]datadoghq[.]com/)zookeeper([.].+)$',
+    '^(container[.][a-z.]+[.]kubernetes[.]io/)zookeeper()$', '^((?:co[.]elastic|io[.]opentelemetry[.]discovery)[.][a-z]+[.])zookeeper(/.+)$',
+    '^(fluentbit[.]io/[a-z_]+-)zookeeper()$']
+  values: '(container|containers|container-names?|agent-copy-volume-mounts)$'
 
 words: [conf, cons, crst, dirs, dump, envi, gtmk, hash, isro, mntr, ruok, srst, srvr, stat, stmk, wchc, wchp, wchs]
 

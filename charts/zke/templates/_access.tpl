@@ -31,7 +31,11 @@ The users of auth.client are ignored: set auth.client.enabled.
 
 {{/* Refuses a setting that is ignored, but asks for security. Arguments: the context, its source, its key, its value. */}}
 {{- define "zke.refuseLostSecurity" -}}
-{{- if and (not (first .).usesOperator) (regexMatch (join "|" (first .).table.securing | printf "(?i)^(%s)") (print (index . 2) "=" (last .))) }}
+{{- if and (regexMatch "(?i)^(ZOO_CFG_)?auth_?Provider[._]" (index . 2)) (last .) (not (hasPrefix "org.apache.zookeeper.server.auth." (toString (last .)))) }}
+  {{- fail (print (index . 1) ": " (index . 2) " names a Java class, which zkd cannot load: remove it, and use the values auth.client and tls.client") }}
+{{- end }}
+{{- $patterns := concat (first .).table.securing (empty (first .).usesOperator | ternary (first .).table.securingMembers list) }}
+{{- if regexMatch (join "|" $patterns | printf "(?i)^(%s)") (print (index . 2) "=" (last .)) }}
   {{- fail (print (index . 1) ": " (index . 2) " would have no effect: remove it, and use the values auth.client and tls.client") }}
 {{- end }}
 {{- end }}
@@ -95,7 +99,7 @@ tls.client.existingSecret, tls.client.auth and service.disableBaseClientPort are
   {{- $_ := set .spec "networkPolicy" (dict "clientFrom" $from) }}
   {{- if not (or .values.metrics.enabled ((.own.monitoring).podMonitor).enabled) }}{{ $_ := set .spec.networkPolicy "metricsFrom" $from }}{{ end }}
 {{- end }}
-{{- if and .usesOperator (eq (toString $policy.allowExternalEgress) "false") }}
+{{- if and .usesOperator (not .isMoved) (eq (toString $policy.allowExternalEgress) "false") }}
 networkPolicy.allowExternalEgress is ignored: the policy limits only incoming connections.
 {{- end }}
 {{- $headless := include "zke.headless" .root }}

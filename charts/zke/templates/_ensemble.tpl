@@ -17,10 +17,10 @@
 {{- else if and (or $isUnset (not $asked)) (.root.Capabilities.APIVersions.Has "zkensemble.dev/v1alpha1") }}
   {{- $live = lookup "zkensemble.dev/v1alpha1" "ZkEnsemble" (include "zke.namespace" .root) $name }}
 {{- end }}
-{{- /* `helm upgrade --set` resets all other values. That would also remove authentication and the generated passwords. */}}
+{{- /* `helm upgrade --set` resets all other values. */}}
 {{- $present := dig "spec" "replicas" 1 $live | int }}
 {{- if and $isUnset (not .own.replicas) (gt $present 1) }}
-  {{- fail (print "the " (empty .usesOperator | ternary "ensemble " "ZkEnsemble ") $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add --reuse-values, or your values file with replicaCount. Setting only replicaCount resets all other values, including authentication") }}
+  {{- fail (print "the " (empty .usesOperator | ternary "ensemble " "ZkEnsemble ") $name " has " $present " members, but replicaCount is not set, so other values may be missing too. Add --reuse-values, or your values file with replicaCount. Setting only replicaCount resets all other values") }}
 {{- end }}
 {{- $replicas := include "zke.memberCount" $asked | int64 }}
 {{- if not $asked }}

@@ -99,8 +99,34 @@ The label {{ $label }} is not set on pods: the operator needs its own value ther
 {{- range $key, $port := $values.podAnnotations }}
   {{- if and (hasSuffix "port" (lower $key)) (eq (toString $port) "9141") }}{{ $_ := set $values.podAnnotations $key "8080" }}{{ end }}
 {{- end }}
+{{- $names := list }}
+{{- range concat $pod.containers ($pod.initContainers | default list) }}{{ $names = append $names .name }}{{ end }}
+{{- if not (has "zookeeper" $names) }}
+  {{- include "zke.renameInAnnotations" (list .table.containerReferences $values.podAnnotations) }}
+  {{- include "zke.renameInFields" $pod }}
+{{- end }}
 {{- $_ := set .spec "podTemplate" (dict "metadata" (dict "labels" $labels "annotations" $values.podAnnotations) "spec" $pod) }}
 {{- include "zke.compact" .spec.podTemplate.metadata }}
+{{- end }}
+
+{{/* Makes the annotations for Bitnami's container zookeeper name zkd. Arguments: the patterns, the annotations. */}}
+{{- define "zke.renameInAnnotations" -}}
+{{- $patterns := first . }}
+{{- $annotations := last . }}
+{{- range $key, $value := deepCopy $annotations }}
+  {{- if regexMatch $patterns.values $key }}
+    {{- $_ := set $annotations $key (regexReplaceAll "(^|[, ])zookeeper($|[, ])" (toString $value) "${1}zkd${2}") }}
+  {{- end }}
+  {{- range $patterns.keys }}
+    {{- if regexMatch . $key }}{{ $_ := merge (unset $annotations $key) (dict (regexReplaceAll . $key "${1}zkd${2}") $value) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The same for the variables and volumes that show the resources of that container. Argument: any part of a pod. */}}
+{{- define "zke.renameInFields" -}}
+{{- if and (kindIs "map" .) (eq (toString (get . "containerName")) "zookeeper") }}{{ $_ := set . "containerName" "zkd" }}{{ end }}
+{{- if or (kindIs "map" .) (kindIs "slice" .) }}{{ range . }}{{ include "zke.renameInFields" . }}{{ end }}{{ end }}
 {{- end }}
 
 {{/* Refuses volumes with which no member could start. The operator would refuse them after Helm has stopped the old servers. */}}

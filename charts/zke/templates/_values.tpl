@@ -77,10 +77,10 @@ Each part changes `.spec`, and prints one line for each warning.
 {{- if not $context.usesOperator }}
   {{- $_ := set $context "set" (lookup "apps/v1" "StatefulSet" (include "zke.namespace" .) (include "zke.ensemble" .)) }}
   {{- if include "zke.move" . }}{{ range $plain.forMove }}{{ $_ := unset $own . }}{{ end }}{{ end }}
-  {{- $parts = list "members" "image" "storage" "server" "network" "plain.fields" "plain.preset" "auth" "plain.access" "scheduling" "pods" "plain.data" "plain.claims" "plain.size" "plain.kept" "plain.swap" }}
+  {{- $parts = list "members" "image" "storage" "server" "network" "plain.fields" "plain.preset" "auth" "plain.access" "scheduling" "pods" "plain.policy" "plain.data" "plain.claims" "plain.size" "plain.kept" "plain.swap" }}
 {{- else if include "zke.move" . }}
   {{- $_ := set $context "isMoved" true }}
-  {{- $parts = list "move" "members" "image" "storage" "server" "auth" "tls" "network" "scheduling" "pods" "plain.preset" "plain.kept" }}
+  {{- $parts = list "move" "members" "image" "storage" "server" "auth" "tls" "network" "scheduling" "pods" "plain.policy" "plain.preset" "plain.kept" }}
 {{- end }}
 {{- range $parts }}
   {{- $lines = print $lines (include (print "zke.spec." .) $context) }}

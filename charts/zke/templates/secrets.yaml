@@ -71,4 +71,6 @@ data:
   users.json: {{ dict "listed" $passwords | toJson | b64enc | quote }}
 {{- end }}
 {{- end }}
+{{- else }}
+{{- include "zke.unusedSecrets" (list . (print (include "zke.fullname" .) "-client-auth") (print (include "zke.fullname" .) "-passwords")) }}
 {{- end }}

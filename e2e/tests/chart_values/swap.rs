@@ -82,3 +82,35 @@ fn a_configuration_in_a_file_is_refused_before_a_pod_restarts() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn values_that_name_bitnamis_container_name_zkd() -> Result<()> {
+    let annotations = |name: &str| {
+        json!({
+            format!("ad.datadoghq.com/{name}.checks"): "zookeeper",
+            format!("container.apparmor.security.beta.kubernetes.io/{name}"): "runtime/default",
+            format!("co.elastic.logs.{name}/enabled"): "true",
+            format!("fluentbit.io/parser_stdout-{name}"): "zookeeper",
+            "kubectl.kubernetes.io/default-container": name,
+            "instrumentation.opentelemetry.io/container-names": format!("agent,{name}"),
+            "example.com/zookeeper": "zookeeper",
+        })
+    };
+    // A sidecar may have taken the old name.
+    for (sidecar, expected) in [("agent", "zkd"), ("zookeeper", "zookeeper")] {
+        let field = json!({"resourceFieldRef": {"containerName": "zookeeper", "resource": "limits.cpu"}});
+        let sidecars = json!([{"name": sidecar, "env": [{"name": "CPU", "valueFrom": field}]}]);
+        let values = format!("podAnnotations={},sidecars={sidecars}", annotations("zookeeper"));
+        let text = render(&["--set-json", &values, "--show-only", "templates/plain/statefulset.yaml"])?;
+        let set = text.split("\n---").find(|text| text.contains("\nkind: StatefulSet\n"));
+        let mut pod = serde_saphyr::from_str::<Value>(set.unwrap_or_default())?["spec"]["template"].take();
+        if let Some(found) = pod["metadata"]["annotations"].as_object_mut() {
+            found.retain(|key, _| !key.starts_with("config.linkerd.io/"));
+        }
+        ensure!(pod["metadata"]["annotations"] == annotations(expected), "{pod:#}");
+        let field = &pod["spec"]["containers"][1]["env"][0]["valueFrom"]["resourceFieldRef"];
+        ensure!(field["containerName"] == expected, "{pod:#}");
+    }
+    Ok(())
+}

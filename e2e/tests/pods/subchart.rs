@@ -2,6 +2,7 @@
 
 mod changes;
 mod kept;
+mod protection;
 mod swap;
 mod tasks;
 mod tenant;

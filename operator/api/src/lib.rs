@@ -109,6 +109,9 @@ pub const START_EMPTY_ANNOTATION: &str = "zkensemble.dev/start-empty";
 /// On a ZkEnsemble: the name of a ZkBackupSchedule that is created with it. It does not start empty before that exists.
 pub const SCHEDULE_ANNOTATION: &str = "zkensemble.dev/expects-schedule";
 
+/// On a ZkEnsemble: `true` if its headless Service names the ports for clients as Bitnami's chart does.
+pub const DROP_IN_ANNOTATION: &str = "zkensemble.dev/drop-in";
+
 /// The value of `until` that restores a backup without the archived log.
 pub const UNTIL_BACKUP: &str = "backup";
 

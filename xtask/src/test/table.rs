@@ -315,7 +315,7 @@ stages! {
             charts/zke/templates/_move operator/plan/src/chart operator/controller/src/ensemble/act/chart_checks
             operator/controller/src/ensemble/initial_data/chart server/zkd/src/commands/disk/chart_member
             server/daemon/src/volume/prepare e2e/src/chart_move e2e/src/swap_client docs/tasks/chart-operations
-            docs/reference/move-to-operator",
+            docs/reference/move-to-operator charts/zke/templates/plain/_policy charts/zke/templates/plain/egress",
         ignored: &["e2e::pods::subchart::swap::"],
         work: |run| run.on_cluster(2),
         ..FULL_CLUSTER

@@ -125,7 +125,23 @@ volumeMounts:
 {{- range $key, $value := mergeOverwrite $settings ($server.extraConfig | default dict) }}
   {{- $_ := set $variables (regexReplaceAll "[^A-Z0-9]" (upper $key) "_" | print "ZKD_") (kindIs "string" $value | ternary $value (toJson $value)) }}
 {{- end }}
-{{- toJson $variables }}
+{{- /* The probes and the Services depend on these. They have priority over extraEnvVarsCM and extraEnvVarsSecret. */}}
+{{- $pinned := dict "ZKD_ADMIN_ENABLESERVER" "true" "ZKD_ADMIN_SERVERPORT" "8080" "ZKD_ADMIN_SERVERADDRESS" "0.0.0.0" "ZKD_CLIENTPORT" "2181" "ZKD_CLIENTPORTADDRESS" "0.0.0.0" }}
+{{- if $spec.tls }}{{ $_ := merge $pinned (dict "ZKD_SECURECLIENTPORT" "3181" "ZKD_SECURECLIENTPORTADDRESS" "0.0.0.0") }}{{ end }}
+{{- $stated := deepCopy $variables }}
+{{- range (($spec.podTemplate).spec).containers }}
+  {{- if eq .name "zkd" }}{{ range .env }}{{ $_ := set $stated .name .value }}{{ end }}{{ end }}
+{{- end }}
+{{- range $name, $value := $stated }}
+  {{- range $variable, $needed := $pinned }}
+    {{- if and (eq (replace "_" "" $name | upper) (replace "_" "" $variable)) (ne (toString $value | lower) $needed) }}
+      {{- fail (print "cannot set " $name " to " $value ", because the probes and the Services need " $needed ": remove it from extraEnvVars, or its key from ensemble.spec.server.extraConfig") }}
+    {{- end }}
+  {{- end }}
+  {{- /* Kubernetes refuses a variable that is listed twice. */}}
+  {{- $_ := unset $pinned $name }}
+{{- end }}
+{{- merge $variables $pinned | toJson }}
 {{- end }}
 
 {{/* Converts a duration such as 1m30s. */}}

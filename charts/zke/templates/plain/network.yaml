@@ -14,9 +14,11 @@ spec:
   publishNotReadyAddresses: true
   selector: {{ $served }}
   ports:
-  - {name: client, port: 2181, targetPort: client}
+  {{- /* SRV records contain these names. */}}
+  {{- $prefix := include "zke.isDropIn" . | empty | ternary "" "tcp-" }}
+  - {name: {{ $prefix }}client, port: 2181, targetPort: client}
   {{- if $spec.tls }}
-  - {name: client-tls, port: 3181, targetPort: client-tls}
+  - {name: {{ $prefix }}client-tls, port: 3181, targetPort: client-tls}
   {{- end }}
   - {name: peer, port: 2888, targetPort: peer}
 {{- end }}
@@ -44,15 +46,7 @@ metadata: {{- include "zke.plain.metadata" (list . (print $name "-members") $kep
 spec:
   podSelector: {matchLabels: {{ $selector }}}
   {{- $asked := .Values.networkPolicy | default dict }}
-  {{- if eq (toString $asked.allowExternalEgress) "false" }}
-  policyTypes: [Ingress, Egress]
-  egress:
-  - to: [{podSelector: {matchLabels: {{ $selector }}}}]
-  - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
-  {{- with $asked.extraEgress }}{{ include "zke.render" (list $ .) | nindent 2 }}{{ end }}
-  {{- else }}
   policyTypes: [Ingress]
-  {{- end }}
   ingress:
   - from: [{podSelector: {matchLabels: {{ $selector }}}}]
   {{- range $field, $port := dict "clientFrom" 2181 "metricsFrom" 8080 }}

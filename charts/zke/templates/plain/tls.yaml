@@ -31,4 +31,6 @@ data:
   {{ kebabcase $key }}: {{ kindIs "string" $password | ternary $password (toJson $password) | b64enc | quote }}
   {{- end }}
 {{- end }}
+{{- else if not ($tls).enabled }}
+{{- include "zke.unusedSecrets" (list . (print (include "zke.fullname" .) "-client-crt")) }}
 {{- end }}

@@ -8,6 +8,8 @@ logLevel: ERROR
 resourcesPreset: micro
 resources: {}
 metrics: {enabled: false}
+# Chart 13 has this policy by default.
+networkPolicy: {enabled: false}
 persistence: {labels: {}}
 # The only user is app, with the password secret.
 auth: {client: {enabled: false}}

@@ -50,6 +50,8 @@ pub struct Ensemble {
     pub may_start_empty: bool,
     /// A schedule that is created together with the ensemble.
     pub expected_schedule: Option<String>,
+    /// Whether the ensemble has moved from a chart with `dropIn`.
+    pub is_drop_in: bool,
     pub pod_ids: PodIds,
     pub move_leader: Option<MoveLeader>,
     pub close_connections: Option<CloseConnections>,
@@ -90,6 +92,7 @@ impl Ensemble {
             may_start_empty: annotation(zke_api::START_EMPTY_ANNOTATION)
                 .is_some_and(|value| value == "always" || Some(value) == metadata.uid),
             expected_schedule: annotation(zke_api::SCHEDULE_ANNOTATION),
+            is_drop_in: annotation(zke_api::DROP_IN_ANNOTATION).is_some_and(|value| value == "true"),
             move_leader: annotation(MoveLeader::ANNOTATION).as_deref().and_then(MoveLeader::parse),
             close_connections: annotation(CloseConnections::ANNOTATION)
                 .as_deref()

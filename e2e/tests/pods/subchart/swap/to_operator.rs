@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::chart_move::ChartMove;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
+use zke_e2e::firewall::Firewall;
 use zke_e2e::image::{Image, shared_libraries};
 use zke_e2e::kubectl::condition;
 use zke_e2e::old_servers::OldChart;
@@ -163,6 +164,39 @@ fn expect_access(tenant: &Tenant<'_>) -> Result<String> {
         }
     }
     Ok(held)
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn three_servers_swap_and_move_in_a_namespace_that_denies_everything() -> Result<()> {
+    let (scenario, old) = open("move-denied")?;
+    // Of the pods, only the client lacks this label. The test asks ZooKeeper for its role at port 8080.
+    let client = json!({"matchExpressions": [{"key": "app.kubernetes.io/name", "operator": "DoesNotExist"}]});
+    for (name, spec) in [
+        ("deny", json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"]})),
+        ("client", json!({"podSelector": client, "policyTypes": ["Egress"], "egress": [{}]})),
+        ("roles", json!({"podSelector": {}, "ingress": [{"ports": [{"port": 8080}]}]})),
+    ] {
+        let kind = "NetworkPolicy";
+        scenario.apply_unchanged(
+            &json!({"apiVersion": "networking.k8s.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}),
+        )?;
+    }
+    let _firewall = Firewall::start(&scenario)?;
+    let policy = [("networkPolicy", json!({"enabled": true}))];
+    let (mut release, moving) = swapped(Tenant::of(&scenario)?, &old, 3, &policy)?;
+    Change::Check.follow(&release.tenant)?;
+    Change::Move.follow(&release.tenant)?;
+    moving.expect_moved()?;
+    release.client.expect_writes("the move")?;
+    moving.expect_scheduled_backup()?;
+
+    let rules = scenario.json(&format!("get networkpolicy {NAME}-members"))?["spec"]["ingress"].take();
+    let open = rules.as_array().into_iter().flatten().filter(|rule| rule["from"].is_null());
+    ensure!(Vec::from_iter(open.map(|rule| &rule["ports"][0]["port"])) == [2181], "{rules:#}");
+    let ports = scenario.get(&format!("services/{NAME}-headless"))?["spec"]["ports"].to_string();
+    ensure!(ports.contains("tcp-client"), "{ports}");
+    Ok(())
 }
 
 #[test]

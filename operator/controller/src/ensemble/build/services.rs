@@ -20,13 +20,17 @@ const WAITING_LABEL: &str = "zkensemble.dev/waiting-for";
 pub fn headless(ensemble: &Ensemble, observation: &Observation) -> Service {
     let ports =
         [CLIENT_PORT, PEER_PORT, ADMIN_PORT, HTTP_PORT].into_iter().chain(secure_port(ensemble, observation));
+    let named = |port: (&str, i32)| {
+        let prefix = if ensemble.is_drop_in && port.0.starts_with(CLIENT_PORT.0) { "tcp-" } else { "" };
+        ServicePort { name: Some(format!("{prefix}{}", port.0)), ..service_port(port, port.1) }
+    };
     Service {
         metadata: ensemble.metadata(ensemble.names.headless_service()),
         spec: Some(ServiceSpec {
             cluster_ip: Some("None".to_owned()),
             publish_not_ready_addresses: Some(true),
             selector: Some(selector(ensemble)),
-            ports: Some(ports.map(|port| service_port(port, port.1)).collect()),
+            ports: Some(ports.map(named).collect()),
             ..ServiceSpec::default()
         }),
         ..Service::default()

@@ -193,3 +193,12 @@ fn the_services_of_a_restore_select_no_pod_until_all_disks_were_seen_blank() {
         }
     }
 }
+
+#[test]
+fn after_a_move_with_drop_in_the_headless_service_has_bitnamis_names_for_clients() {
+    let manifest = MANIFEST.replace("generation: 4", "annotations: {zkensemble.dev/drop-in: 'true'}");
+    let shop = ensemble(&format!("{manifest}  tls: {{client: {{mode: Optional}}}}"));
+    let ports = services::headless(&shop, &Observation::default()).spec.unwrap().ports.unwrap();
+    let names: Vec<_> = ports.into_iter().filter_map(|port| port.name).collect();
+    assert_eq!(names, ["tcp-client", "peer", "admin", "http", "tcp-client-tls"]);
+}
