@@ -129,7 +129,8 @@ impl Access {
 struct Sources {
     users: Option<Source<UsersFile>>,
     jaas: Option<Source<Option<Users>>>,
-    super_digest: Option<Source<Secret>>,
+    /// The content is `None` while the file is empty.
+    super_digest: Option<Source<Option<Secret>>>,
     kerberos: Option<Arc<dyn Acceptor>>,
 }
 
@@ -168,8 +169,9 @@ impl Sources {
         let super_digest = security.super_digest_file.as_deref().map(|path| {
             Source::load("super digests", path, read_utf8, move |path, text, previous| {
                 let is_valid = |digest: &Secret| algorithm.is_super_digest(digest.reveal());
-                let digest = parse_digest(path, text)?;
-                report_digest(path, is_valid(&digest), previous.is_some_and(is_valid)).map(|()| digest)
+                let Some(digest) = parse_digest(path, text)? else { return Ok(None) };
+                let keeps_previous = previous.and_then(Option::as_ref).is_some_and(is_valid);
+                report_digest(path, is_valid(&digest), keeps_previous).map(|()| Some(digest))
             })
         });
         Ok(Self {
@@ -192,7 +194,7 @@ impl Sources {
 
     fn known(&self, security: &Security, last_jaas_users: &HashSet<String>) -> AuthConfig {
         let jaas_users = self.jaas.as_ref().and_then(|source| source.content.as_ref());
-        let from_file = self.super_digest.as_ref().map(|source| &source.content);
+        let from_file = self.super_digest.as_ref().and_then(|source| source.content.as_ref());
         let known = AuthConfig {
             digest: security.digest,
             digest_algorithm: security.digest_algorithm,
@@ -290,12 +292,15 @@ fn report_digest(path: &Path, is_valid: bool, keeps_previous: bool) -> Result<()
     Ok(())
 }
 
-fn parse_digest(path: &Path, text: &str) -> Result<Secret, AccessError> {
+fn parse_digest(path: &Path, text: &str) -> Result<Option<Secret>, AccessError> {
     let digest = text.trim();
+    if digest.is_empty() {
+        return Ok(None);
+    }
     if !is_digest(digest) || digest.contains(char::is_whitespace) {
         return Err(AccessError::SuperDigest { path: path.to_owned() });
     }
-    Ok(Secret::new(digest))
+    Ok(Some(Secret::new(digest)))
 }
 
 fn read_jaas(path: &Path) -> Result<String, AccessError> {

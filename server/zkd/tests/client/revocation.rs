@@ -106,6 +106,14 @@ fn a_missing_empty_or_invalid_file_disconnects_nobody() {
 }
 
 #[test]
+fn an_emptied_file_of_super_digests_revokes_the_super_user() {
+    let lists = Lists::start();
+    let (mut open, mut closed) = ([lists.digest("root:p")], [lists.digest("super:secret")]);
+    lists.write("digest", "\n");
+    expect(&mut open, &mut closed);
+}
+
+#[test]
 fn reconnects_without_a_login_do_not_keep_a_session_alive() {
     let server = Server::start_with(&[
         ("zookeeper.enforce.auth.enabled", "true"),
