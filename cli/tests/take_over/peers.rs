@@ -130,3 +130,16 @@ fn servers_with_only_a_secure_client_port_are_followed() -> Result<()> {
     scene.follow(&(stores("ssl") + "client.portUnification=true"))?;
     scene.wait_for("phase", "Following").map(drop)
 }
+
+#[test]
+#[ignore = "needs Maven and a JDK: cargo xtask test --only take-over"]
+fn a_take_over_is_refused_if_only_zookeeper_requires_a_login() -> Result<()> {
+    let required = "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n";
+    let mut scene = Scene::of(&java("e2e/java")?.command(QUORUM_PEER), required)?;
+    scene.follow("")?;
+    scene.wait_for("phase", "Following")?;
+    scene.expect(&take_over(""), 7, "ZooKeeper refuses clients without a login")?;
+    scene.follow(required)?;
+    scene.wait_for("phase", "Following")?;
+    scene.expect(&take_over(""), 0, "has taken over")
+}

@@ -39,7 +39,7 @@ use options::Options;
 pub use security::{
     ClientAuth, HostNames, Password, QuorumTls, Sasl, Security, Store, StoreKind, Tls, Versions,
 };
-pub use security::{NOT_A_DIGEST, is_digest};
+pub use security::{NOT_A_DIGEST, is_built_in, is_digest};
 pub use settings::Origin;
 pub use whitelist::Whitelist;
 use zke_wire::{Listen, Server, ServerId};
@@ -104,6 +104,8 @@ pub struct Config {
     pub min_server_id: Option<u64>,
     /// Whether the file has groups, weights or an oracle. zkd ignores them, but the ZooKeeper that it replaces did not.
     pub has_weights: bool,
+    /// Whether the file has groups or weights, and lacks `zke.acceptPlainMajority`.
+    pub drops_weights: bool,
     /// `zke.firstStartNeedsAll`: whether a new ensemble waits for all participants. Always true in the chart and in a swap.
     pub first_start_needs_all: bool,
     /// `datadir.autocreate`: whether a start creates a missing directory. Always true in a pod, whose volume is mounted.

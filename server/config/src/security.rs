@@ -1,7 +1,8 @@
 //! The settings that authenticate clients and encrypt their connections: ZooKeeper's `ssl.*`, JAAS and super user keys.
 //!
 //! Some settings restrict access in ZooKeeper and are not supported here: revocation lists, host checks of clients, a
-//! custom `SSLContext`. They are refused and never ignored, because that would admit clients that ZooKeeper refuses.
+//! custom `SSLContext` or `authProvider`. They are refused and never ignored, because that would admit clients that
+//! ZooKeeper refuses.
 
 use std::path::{Path, PathBuf};
 
@@ -153,9 +154,13 @@ impl Security {
         let sasl = Sasl::take(settings)?;
         let kerberos = Kerberos::take(settings)?;
         let has_users = sasl.is_some() || users_file.is_some() || kerberos.keytab.is_some();
-        // Take only the classes of built-in schemes. Other classes remain and cause a warning.
-        let providers = settings
-            .take_matching(|setting| setting.key.starts_with("authProvider.") && is_built_in(&setting.value));
+        let providers = settings.take_prefixed("authProvider.");
+        if let Some(own) = providers.iter().find(|it| !it.value.is_empty() && !is_built_in(&it.value)) {
+            return Err(own.refused(
+                "zkd cannot load Java classes, and would admit clients that this class refuses: remove \
+                 the line if the schemes digest, sasl, x509 and ip are enough for your clients",
+            ));
+        }
         let has = |class: &str| providers.iter().any(|provider| provider.value.ends_with(class));
         let ensembles = settings.take("ensembleAuthName").map(|setting| list(&setting.value));
         let ensembles = has(".EnsembleAuthenticationProvider").then(|| ensembles.unwrap_or_default());
@@ -193,7 +198,8 @@ impl Security {
     }
 }
 
-fn is_built_in(class: &str) -> bool {
+/// Whether zkd has the scheme of this class of `authProvider`.
+pub fn is_built_in(class: &str) -> bool {
     let name = class.strip_prefix("org.apache.zookeeper.server.auth.").unwrap_or_default();
     ["SASL", "X509", "Digest", "IP", "Ensemble", "Key"]
         .iter()

@@ -262,6 +262,8 @@ fn finish(
     };
     let (is_in_chart, replaces_zookeeper) = (is_on("zke.helmChart")?, is_on("zke.replaceZooKeeper")?);
     let accepts_wrong_digest = is_on("zke.acceptWrongDigest")?;
+    let accepts_majority = is_on("zke.acceptPlainMajority")?;
+    let has_groups = ["group.", "weight."].iter().any(|key| settings.prefixed(key).next().is_some());
     let mut is_off = |key| match ensemble {
         Ensemble::Managed(_) => Ok(false),
         _ => settings.take_as(key, Setting::bool).map(|value| value == Some(false) && !is_in_chart),
@@ -295,9 +297,8 @@ fn finish(
         min_server_id: settings
             .take_as("zke.minServerId", read_from_zero)?
             .map(|id| id.unsigned_abs().into()),
-        has_weights: ["group.", "weight.", "oraclePath"]
-            .iter()
-            .any(|key| settings.prefixed(key).next().is_some()),
+        has_weights: has_groups || settings.prefixed("oraclePath").next().is_some(),
+        drops_weights: has_groups && !accepts_majority && matches!(ensemble, Ensemble::ZooCfg { .. }),
         first_start_needs_all,
         creates_directories,
         creates_tree,

@@ -4,4 +4,5 @@ pub mod export;
 pub mod import;
 pub mod neighbours;
 pub(crate) mod old_clients;
+pub(crate) mod strangers;
 pub(crate) mod swap;

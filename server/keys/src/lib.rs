@@ -170,7 +170,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     ("SASLAuthenticationProvider.superPassword", Honoured),
     ("superUser", Honoured),
     ("superUser.", Honoured),
-    ("authProvider.", NotServed("only ZooKeeper's own classes are supported")),
+    ("authProvider.", Differs("with a class that is not ZooKeeper's own, zkd does not start")),
     ("ensembleAuthName", Honoured),
     ("enforce.auth.enabled", Honoured),
     ("enforce.auth.schemes", Honoured),
@@ -358,6 +358,12 @@ pub const KEYS: &[(&str, Effect)] = &[
         "zke.replaceZooKeeper",
         Differs(
             "only zkd has this key: the servers continue with the newest of ZooKeeper's files in their directories, and fence them",
+        ),
+    ),
+    (
+        "zke.acceptPlainMajority",
+        Differs(
+            "only zkd has this key: a server without data of zkd starts although its file has groups or weights",
         ),
     ),
     (

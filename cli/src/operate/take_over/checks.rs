@@ -18,7 +18,6 @@ impl Checks {
     /// Returns the request whose answer [`Checks::ensembles`] needs.
     pub fn probe(&self) -> FollowRequest {
         match &self.switched_off[..] {
-            // Members of 0.2.0 know only this request.
             [] => FollowRequest::Probe,
             off => FollowRequest::ProbeWith { switched_off: off.to_vec() },
         }

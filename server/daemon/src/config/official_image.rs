@@ -395,6 +395,11 @@ mod tests {
             }
             load(&[SERVERS, &format!("{name}=no")], &[]).unwrap();
         }
+        for variable in ["ZOOKEEPER_AUTH_PROVIDER_1=my.Ldap", "KAFKA_OPTS=-Dzookeeper.authProvider.1=my.Ldap"]
+        {
+            let refusal = load(&[variable], &[]).unwrap_err();
+            assert!(refusal.contains("cannot load Java classes"), "{refusal}");
+        }
     }
 
     #[test]

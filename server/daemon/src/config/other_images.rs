@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use zke_config::is_built_in;
 use zke_config::java_options::{begins_with, key_of_property};
 use zke_keys::{self as keys, Effect};
 
@@ -109,6 +110,10 @@ const SUPER_USER: Demand = Demand {
     advice: "write DigestAuthenticationProvider.superDigest, X509AuthenticationProvider.superUser or superUser into \
              ZOO_CFG_EXTRA",
 };
+const OWN_CLASS: Demand = Demand {
+    keys: &[],
+    advice: "use the schemes digest, sasl, x509 or ip, because zkd cannot load Java classes",
+};
 const NO_HTTP: Demand = Demand {
     keys: &["admin.enableServer"],
     advice: "write admin.enableServer=false into ZOO_CFG_EXTRA, because the admin server has no HTTPS",
@@ -126,6 +131,7 @@ fn demand(name: &str, value: &str) -> Option<Demand> {
         }
         "enableauth" | "javasecurityauthloginconfig" => Some(USERS),
         _ if name.starts_with("authprovider") && value.contains("SASL") => Some(USERS),
+        _ if name.starts_with("authprovider") && !is_built_in(value.trim()) => Some(OWN_CLASS),
         // ZooKeeper ignores this key, but many guides for Kafka recommend it.
         "requireclientauthscheme" => Some(Demand { keys: USERS.keys, ..LOGINS }),
         "sessionrequireclientsaslauth" | "enforceauthenabled" => Some(LOGINS),

@@ -1,4 +1,4 @@
-//! Asks the client ports of the old servers, with four-letter words. A zkd at an old address never counts as ZooKeeper.
+//! Asks the client ports of the old servers, mostly with four-letter words. A zkd at an old address never counts as ZooKeeper.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -15,6 +15,7 @@ use zke_wire::Address;
 use crate::config::{Config, HostNames, OldServer, QuorumTls};
 use crate::tls::member;
 use crate::zookeeper::old_clients::OldClients;
+use crate::zookeeper::strangers;
 
 /// Time limit for a connection, and for the answer to a four-letter word.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -78,6 +79,17 @@ impl Probes {
             (!self.is_among(switched_off, name)).then(|| OldClients::of(&answers(name).unwrap_or_default()))
         });
         found.into_iter().flatten().collect()
+    }
+
+    /// Whether a server that is not switched off refuses a client without a login.
+    pub fn refuse_strangers(&self, switched_off: &[usize]) -> bool {
+        let ask = |name: &Address| {
+            // This finds the encryption that the server accepts.
+            self.ask(name, "srvr")?;
+            let encryption = &self.encryptions[self.preferred.load(Relaxed)];
+            strangers::are_refused(encrypt(connect(pair(name), ANSWER_LIMIT)?, name, encryption)?)
+        };
+        self.each(|name| !self.is_among(switched_off, name) && ask(name).unwrap_or(false)).contains(&true)
     }
 
     fn is_among(&self, positions: &[usize], name: &Address) -> bool {

@@ -5,6 +5,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tonic::Status;
 use zke_admin::follow::{FollowAnswer, FollowRequest, Phase};
+use zke_consensus::swap_verdict::LOGIN_DROPPED;
 use zke_consensus::{AdminError, Serving};
 use zke_net::causes::chain;
 use zke_tree::FollowStep;
@@ -96,12 +97,18 @@ async fn probe(daemon: &Daemon, switched_off: Vec<usize>) -> Result<FollowAnswer
         // A member that does not answer must not lengthen the pause.
         Phase::TakingOver => FollowAnswer { running: running.await?, ..current(daemon)? },
         _ => {
-            let old_clients = with_probes(daemon, move |probes| probes.clients(&switched_off));
+            let admits_strangers = daemon.config.security.required_schemes.is_empty();
+            let old_clients = with_probes(daemon, move |probes| {
+                (probes.clients(&switched_off), admits_strangers && probes.refuse_strangers(&switched_off))
+            });
             let (running, reports, old_clients) =
                 tokio::join!(running, members::reports(daemon), old_clients);
-            let size_warnings = members::size_warnings(daemon, &reports, &old_clients?);
+            let (old_clients, drops_login) = old_clients?;
+            let size_warnings = members::size_warnings(daemon, &reports, &old_clients);
             let members = members::survey(daemon, reports);
-            FollowAnswer { running: running?, members, size_warnings, ..current(daemon)? }
+            let mut answer = FollowAnswer { running: running?, members, size_warnings, ..current(daemon)? };
+            answer.status.warnings.extend(drops_login.then(|| LOGIN_DROPPED.to_owned()));
+            answer
         }
     })
 }

@@ -87,6 +87,12 @@ pub enum Refusal {
         dir.display()
     )]
     NothingToReplace { dir: PathBuf },
+    #[error(
+        "the configuration has group.N or weight.N, but zkd has no hierarchical quorums: any majority of the servers \
+         acknowledges a write, even if all of them are in one group. To accept that, set zke.acceptPlainMajority=true \
+         on all servers"
+    )]
+    Weights,
     #[error("cannot open the data directory")]
     Storage(#[source] StorageError),
     #[error("cannot look for earlier data in {}: give zkd the right to read it", folder.display())]

@@ -10,6 +10,7 @@ use super::prepare::judge_for_any_user;
 
 const MACHINE: &str = "dataDir=~/d\ndataLogDir=~/l";
 const CHART: &str = "zke.helmChart=true\ndataDir=~/zkd";
+const GROUPS: &str = "dataDir=~/d\nserver.1=127.0.0.1:2:3\nserver.2=127.0.0.1:4:5\ngroup.1=1\ngroup.2=2";
 const OPERATOR: &str = "zke.mode=managed\nzke.ensemble=a/b\nzke.peerAddress={pod}.b:2888\ndataDir=~";
 
 /// Returns the refusal, or an empty text. Files named `identity` are valid, and all others are empty.
@@ -51,6 +52,9 @@ fn each_deployment_starts_only_on_an_empty_volume_or_on_its_own_data() {
         (MACHINE, "d/snapshot-0001 l/log-0001", "identity is missing in dataDir. Keep all files"),
         (MACHINE, "l/log-0001", "identity is missing on a disk that was in use"),
         (MACHINE, "d/identity d/log-0001", "is a log in dataDir"),
+        (GROUPS, "", "set zke.acceptPlainMajority=true"),
+        (&format!("{GROUPS}\nzke.acceptPlainMajority=true"), "", ""),
+        (GROUPS, "d/identity d/log-0001", ""),
         (CHART, "lost+found/x", ""),
         (CHART, "data:snapshot.0", "ensemble.dropIn"),
         (CHART, ".:log.1", "zke.replaceZooKeeper"),

@@ -88,6 +88,10 @@ pub(super) fn of_start(survey: &Survey, config: &Config) -> Result<State, Refusa
     let state = survey.volume.state();
     match &state {
         State::Sealed(_) => return Err(Refusal::Sealed { data_dir: config.data_dir.clone() }),
+        // A member with data has served without its groups already.
+        State::Own(Data::Blank) | State::Swapping if config.drops_weights && found.log.is_none() => {
+            return Err(Refusal::Weights);
+        }
         State::Own(Data::Blank)
             if found.log.is_none() && gets_no_data(config) && !may_found(found, config) =>
         {

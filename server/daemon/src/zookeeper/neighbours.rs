@@ -1,7 +1,7 @@
 //! Finds out whether a listed server that does not answer as a member is really absent.
 //!
-//! Only the hosts of the `server.N` lines are contacted, only while this server has no quorum, and only four-letter words
-//! are sent.
+//! Only the hosts of the `server.N` lines are contacted, and only while this server has no quorum. They get four-letter
+//! words, and before a swap one request of a [stranger](strangers).
 
 use std::io;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use zke_consensus::swap_verdict::RunningZooKeeper;
 use zke_consensus::{Occupant, PeerNode};
 
 use super::old_clients::OldClients;
+use super::strangers;
 use crate::config::{Config, Ensemble, Host, Listen, Role, Server, ServerId};
 
 /// Time limit for a connection, and again for an answer. It allows one lost packet.
@@ -29,6 +30,8 @@ const ANSWER_BYTES_MAX: u64 = 256 << 10;
 /// Time limit for finding out that a server is no ZooKeeper, before a swap. DNS may have the address of a deleted pod,
 /// and clients may be waiting.
 const GLANCE: Duration = Duration::from_millis(600);
+/// Time limit for each answer in a session, which ZooKeeper must commit. It still serves, so no client waits for this.
+const SESSION_LIMIT: Duration = Duration::from_secs(5);
 /// The port for clients with TLS in Bitnami's chart, which does not allow `conf`.
 const CHART_TLS_PORT: u16 = 3181;
 /// The number of nodes that `srvr` reports for a new ZooKeeper.
@@ -106,6 +109,7 @@ impl Neighbours {
             serves: true,
             voters: lines.or(number("zk_quorum_size")).or(mode.contains("Mode: standalone").then_some(1)),
             has_tls: in_chart || number("secureClientPort=").is_some_and(|port| port > 0),
+            requires_login: self.refuses_strangers(server).await.unwrap_or(false),
             has_weights: lists_weights(&text),
             has_nodes: number("Node count:").is_some_and(|nodes| nodes > OWN_NODES),
         }
@@ -137,7 +141,22 @@ impl Neighbours {
     }
 
     async fn ask(&self, server: &Server, word: &str) -> Option<String> {
-        say(&server.peer.host, server.clients.as_ref().or(self.clients.as_ref())?.port, word).await.ok()
+        say(&server.peer.host, self.client_port(server)?, word).await.ok()
+    }
+
+    /// Returns `None` if the server does not answer.
+    async fn refuses_strangers(&self, server: &Server) -> Option<bool> {
+        let stream = connect(&server.peer.host, self.client_port(server)?).await.ok()?.into_std().ok()?;
+        let ask = move || {
+            stream.set_nonblocking(false)?;
+            stream.set_read_timeout(Some(SESSION_LIMIT))?;
+            strangers::are_refused(stream)
+        };
+        tokio::task::spawn_blocking(ask).await.ok()?.ok()
+    }
+
+    fn client_port(&self, server: &Server) -> Option<u16> {
+        server.clients.as_ref().or(self.clients.as_ref()).map(|listen| listen.port)
     }
 }
 

@@ -10,6 +10,11 @@ use super::standing::{Condition, Doubt, Examined, OldPosition};
 /// Room for the ACL and the flags of a request that creates a node.
 const CREATE_BYTES: usize = 1 << 10;
 
+/// The problem and its remedy, if ZooKeeper requires a login and zkd does not.
+pub const LOGIN_DROPPED: &str = "ZooKeeper refuses clients without a login, but zkd would admit them: give zkd the \
+    sessionRequireClientSASLAuth or enforce.auth.* of ZooKeeper's java.env or zoo.cfg, or in Kubernetes set \
+    auth.requireAuthentication in the spec. To admit such clients, change that after the move";
+
 /// The settings and the state of this server that the verdict depends on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
@@ -25,6 +30,7 @@ pub struct Settings {
     /// `jute.maxbuffer`.
     pub request_bytes_max: usize,
     pub serves_tls: bool,
+    pub requires_login: bool,
     /// Whether a client can satisfy an ACL with the scheme `sasl`.
     pub grants_sasl: bool,
     /// The same for `x509`.
@@ -37,6 +43,8 @@ pub struct RunningZooKeeper {
     pub serves: bool,
     pub voters: Option<usize>,
     pub has_tls: bool,
+    /// Whether it has refused a client for the lack of a login.
+    pub requires_login: bool,
     pub has_weights: bool,
     /// Whether its tree has nodes of clients.
     pub has_nodes: bool,
@@ -109,6 +117,9 @@ fn of_reading(reading: Reading, running: &RunningZooKeeper, own: &Settings) -> R
              after the swap: set secureClientPort, or tls.client in the chart"
                 .to_owned(),
         );
+    }
+    if running.requires_login && !own.requires_login {
+        return Err(LOGIN_DROPPED.to_owned());
     }
     if let Some(voters) = running.voters.filter(|voters| *voters != own.voters) {
         return Err(changed_size(voters, own.voters));
@@ -310,8 +321,14 @@ fn expect_size((bytes, path): &(usize, String), bytes_max: usize) -> Result<(), 
 mod tests {
     use super::*;
 
-    const SERVING: RunningZooKeeper =
-        RunningZooKeeper { serves: true, voters: None, has_tls: false, has_weights: false, has_nodes: false };
+    const SERVING: RunningZooKeeper = RunningZooKeeper {
+        serves: true,
+        voters: None,
+        has_tls: false,
+        requires_login: false,
+        has_weights: false,
+        has_nodes: false,
+    };
 
     fn three() -> Settings {
         Settings { voters: 3, request_bytes_max: 1 << 20, ..Settings::default() }

@@ -83,10 +83,10 @@ fn the_server_config_of_kazoo_loads_without_warnings() {
     assert_eq!((sasl.jaas, sasl.section.as_str()), ("/jaas.conf".into(), "Server"));
     // A custom provider is a Java class, which zkd cannot load.
     let plugin = format!("{text}authProvider.2=my.Provider\n");
-    let warnings = load(&plugin, &jaas, None, None).expect("valid").warnings;
-    assert_eq!(
-        warnings,
-        ["zoo.cfg:13: authProvider.2 has no effect here: only ZooKeeper's own classes are supported"]
+    let refusal = load(&plugin, &jaas, None, None).expect_err("a refusal").to_string();
+    assert!(
+        refusal.contains("authProvider.2=my.Provider") && refusal.contains("remove the line"),
+        "{refusal}"
     );
 }
 
@@ -116,7 +116,7 @@ fn an_overridden_super_user_or_auth_provider_has_no_effect() {
     assert_eq!(super_users("superUser=old\nsuperUser.2=other\nsuperUser=new\n"), ["other", "new"]);
     assert_eq!(super_users("superUser=old\nsuperUser=\n"), [""; 0]);
     let provider = "authProvider.1=org.apache.zookeeper.server.auth.KeyAuthenticationProvider\n";
-    for last in ["org.apache.zookeeper.server.auth.IPAuthenticationProvider", "my.Provider", ""] {
+    for last in ["org.apache.zookeeper.server.auth.IPAuthenticationProvider", ""] {
         assert!(!security(&format!("{provider}authProvider.1={last}\n")).has_key_scheme, "{last}");
     }
 }

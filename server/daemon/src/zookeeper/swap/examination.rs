@@ -83,6 +83,7 @@ fn settings(config: &Config, swap: &Swap, stores_weights: bool) -> Settings {
         accepts_wrong_digest: config.accepts_wrong_digest,
         request_bytes_max: config.client_options.max_message_len,
         serves_tls: security.tls.is_some(),
+        requires_login: !security.required_schemes.is_empty(),
         grants_sasl: security.skips_acl || security.sasl_options.is_some(),
         grants_x509: security.skips_acl || security.tls.as_ref().is_some_and(|tls| tls.trust_store.is_some()),
     }

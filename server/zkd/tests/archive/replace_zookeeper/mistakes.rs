@@ -144,6 +144,8 @@ fn outdated_logs_do_not_count_and_with_weights_every_participant_is_needed() {
     // The present logs are on another disk, which the settings of zkd do not name.
     for server in members.iter_mut() {
         server.kill().unwrap();
+        expect_refusal(server, &[SETTING], "set zke.acceptPlainMajority=true");
+        assert!(!check_says(server, &[SETTING, "-Dzookeeper.zke.acceptPlainMajority=true"], "REFUSED"));
         // Users remove the keys that zkd does not support.
         server.edit(|text| text.replace(weights, "")).unwrap();
         let present = server.data().join("present").join(FOLDER);
@@ -198,4 +200,26 @@ fn a_lost_machine_is_replaced_by_an_empty_one_and_a_backup_is_restored_behind_th
     restore().succeeded();
     swap(&mut members, &[]);
     assert!(has(&members[2], "/saved") && members[0].data().join(FOLDER).join(FENCE).exists());
+}
+
+#[test]
+#[ignore = "needs Apache ZooKeeper: cargo xtask migration"]
+fn the_first_server_stops_if_only_zookeeper_requires_a_login() {
+    let _turn = turn();
+    let mut members = start_with(JARS, 3, "");
+    let required = ["-Dzookeeper.enforce.auth.enabled=true", "-Dzookeeper.enforce.auth.schemes=digest"];
+    for server in members.iter_mut() {
+        let mut command = command(JARS, "");
+        command.splice(1..1, required.map(str::to_owned));
+        relaunch(server, command);
+    }
+    members.wait_serving().unwrap();
+    members[0].kill().unwrap();
+    members.iter_mut().skip(1).for_each(|server| server.wait_serving().unwrap());
+    expect_refusal(&mut members[0], &[SETTING], "ZooKeeper refuses clients without a login");
+    assert!(!members[0].data().join(FOLDER).join(FENCE).exists());
+    launch_zkd(&mut members[0], &[&[SETTING], &required[..]].concat());
+    members[0].wait_logged("a swap is under way", 1).unwrap();
+    swap(&mut members, &required);
+    assert!(!has(&members[0], "/first"));
 }
