@@ -86,7 +86,9 @@ fn a_mistake_warns_and_a_value_for_security_acts_or_is_refused() -> Result<()> {
         ("logLevel=INFO", true, "policyTypes: [Egress] egress: - {}"),
         ("ensemble.spec.server.extraConfig.clientPortAddress=127.0.0.1", false, "the Services need 0.0.0.0"),
         ("extraEnvVars[0].name=ZKD_ADMIN_SERVER_PORT,extraEnvVars[0].value=1", false, "need 8080"),
+        ("extraEnvVars[0].name=ZOO_PORT_NUMBER,extraEnvVars[0].value=1", true, "8080: remove it"),
         ("configuration=authProvider.1=my.Ldap", false, "names a Java class"),
+        ("ensemble.spec.server.extraConfig.authProvider\\.1=my.Ldap", false, "names a Java class"),
         ("ensemble.dropIn=false,jvmFlags=-Djava.security.auth.login.config=/a", false, "use the values auth"),
         (
             "ensemble.dropIn=false,extraEnvVars[0].name=ZOO_ENABLE_AUTH,extraEnvVars[0].value=yes",

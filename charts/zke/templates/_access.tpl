@@ -31,12 +31,17 @@ The users of auth.client are ignored: set auth.client.enabled.
 
 {{/* Refuses a setting that is ignored, but asks for security. Arguments: the context, its source, its key, its value. */}}
 {{- define "zke.refuseLostSecurity" -}}
-{{- if and (regexMatch "(?i)^(ZOO_CFG_)?auth_?Provider[._]" (index . 2)) (last .) (not (hasPrefix "org.apache.zookeeper.server.auth." (toString (last .)))) }}
-  {{- fail (print (index . 1) ": " (index . 2) " names a Java class, which zkd cannot load: remove it, and use the values auth.client and tls.client") }}
-{{- end }}
+{{- include "zke.refuseProvider" (rest .) }}
 {{- $patterns := concat (first .).table.securing (empty (first .).usesOperator | ternary (first .).table.securingMembers list) }}
 {{- if regexMatch (join "|" $patterns | printf "(?i)^(%s)") (print (index . 2) "=" (last .)) }}
   {{- fail (print (index . 1) ": " (index . 2) " would have no effect: remove it, and use the values auth.client and tls.client") }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses an authProvider with which no member would start. Arguments: the source of a setting, its key, its value. */}}
+{{- define "zke.refuseProvider" -}}
+{{- if and (regexMatch "(?i)^(ZOO_CFG_)?auth_?Provider[._]" (index . 1)) (last .) (not (hasPrefix "org.apache.zookeeper.server.auth." (toString (last .)))) }}
+  {{- fail (print (first .) ": " (index . 1) " names a Java class, which zkd cannot load: remove it, and use the values auth.client and tls.client") }}
 {{- end }}
 {{- end }}
 

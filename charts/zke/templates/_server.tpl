@@ -43,6 +43,8 @@ extraEnvVars: {{ .name }} is ignored, as by the servers of Bitnami's image: use 
     {{- $_ := set $.settings $key (toString .value) }}
     {{- $_ := set $.written $key (toString .value) }}
     {{- $_ := set $ "inFile" (append $.inFile $key) }}
+  {{- else if regexMatch "^ZOO_(PORT_NUMBER|ENABLE_ADMIN_SERVER|ADMIN_SERVER_PORT_NUMBER)$" .name }}
+extraEnvVars: {{ .name }} is ignored, because the probes and the Services need the ports 2181 and 8080: remove it.
   {{- else }}
     {{- include "zke.refuseLostSecurity" (list $ "extraEnvVars" .name .value) }}
 extraEnvVars: {{ .name }} is ignored: write the key of zoo.cfg into ensemble.spec.server.extraConfig.

@@ -3,6 +3,7 @@
 {{- include "zke.plain.checkFields" (list .plain.refused "" .plain.acting .own) }}
 {{- if (.values.backup).enabled }}{{ include "zke.needsOperator" "backup.enabled" }}{{ end }}
 {{- range $key, $value := (.own.server).extraConfig }}
+  {{- include "zke.refuseProvider" (list "ensemble.spec.server.extraConfig" $key $value) }}
   {{- if regexMatch "^(ssl|secureClientPort|quorum[.]auth|server[.]|data(Log)?Dir|reconfigEnabled|zke[.](mode|helmChart|replaceZooKeeper|usersFile))" $key }}
     {{- include "zke.needsOperator" (print "ensemble.spec.server.extraConfig." $key) }}
   {{- end }}

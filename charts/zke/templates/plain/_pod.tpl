@@ -135,7 +135,7 @@ volumeMounts:
 {{- range $name, $value := $stated }}
   {{- range $variable, $needed := $pinned }}
     {{- if and (eq (replace "_" "" $name | upper) (replace "_" "" $variable)) (ne (toString $value | lower) $needed) }}
-      {{- fail (print "cannot set " $name " to " $value ", because the probes and the Services need " $needed ": remove it from extraEnvVars, or its key from ensemble.spec.server.extraConfig") }}
+      {{- fail (print "extraEnvVars or ensemble.spec.server.extraConfig sets " $name " to " $value ", but the probes and the Services need " $needed ": remove that variable or key") }}
     {{- end }}
   {{- end }}
   {{- /* Kubernetes refuses a variable that is listed twice. */}}

@@ -203,7 +203,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         let way_on = match core.options.is_in_chart || self.swap().is_some() {
             true => "",
             false => {
-                ". If they have no data, zke.firstStartNeedsAll=false lets a majority begin with an empty tree"
+                ". If this ensemble has never had data, zke.firstStartNeedsAll=false lets a majority begin with an \
+                 empty tree"
             }
         };
         let incomplete =

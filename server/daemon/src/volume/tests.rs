@@ -54,7 +54,7 @@ fn each_deployment_starts_only_on_an_empty_volume_or_on_its_own_data() {
         (MACHINE, "d/identity d/log-0001", "is a log in dataDir"),
         (GROUPS, "", "set zke.acceptPlainMajority=true"),
         (&format!("{GROUPS}\nzke.acceptPlainMajority=true"), "", ""),
-        (GROUPS, "d/identity d/log-0001", ""),
+        (GROUPS, "d/identity d/log-0001", "set zke.acceptPlainMajority=true"),
         (CHART, "lost+found/x", ""),
         (CHART, "data:snapshot.0", "ensemble.dropIn"),
         (CHART, ".:log.1", "zke.replaceZooKeeper"),

@@ -89,7 +89,7 @@ pub(super) fn of_start(survey: &Survey, config: &Config) -> Result<State, Refusa
     match &state {
         State::Sealed(_) => return Err(Refusal::Sealed { data_dir: config.data_dir.clone() }),
         // A member with data has served without its groups already.
-        State::Own(Data::Blank) | State::Swapping if config.drops_weights && found.log.is_none() => {
+        State::Own(Data::Blank) | State::Swapping if config.drops_weights => {
             return Err(Refusal::Weights);
         }
         State::Own(Data::Blank)

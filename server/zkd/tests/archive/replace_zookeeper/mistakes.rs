@@ -145,7 +145,11 @@ fn outdated_logs_do_not_count_and_with_weights_every_participant_is_needed() {
     for server in members.iter_mut() {
         server.kill().unwrap();
         expect_refusal(server, &[SETTING], "set zke.acceptPlainMajority=true");
-        assert!(!check_says(server, &[SETTING, "-Dzookeeper.zke.acceptPlainMajority=true"], "REFUSED"));
+        let consent = [SETTING, "-Dzookeeper.zke.acceptPlainMajority=true"];
+        assert_eq!(
+            [1, 2].map(|count| check_says(server, &consent[..count], "To accept that")),
+            [true, false]
+        );
         // Users remove the keys that zkd does not support.
         server.edit(|text| text.replace(weights, "")).unwrap();
         let present = server.data().join("present").join(FOLDER);
@@ -165,6 +169,10 @@ fn outdated_logs_do_not_count_and_with_weights_every_participant_is_needed() {
     launch(&mut members[0], "present");
     members.wait_serving().unwrap();
     assert!(has(&members[0], "/late39"));
+    // A member that has data needs no consent.
+    members[0].edit(|text| format!("{text}\n{weights}")).unwrap();
+    launch(&mut members[0], "present");
+    members.wait_serving().unwrap();
 }
 
 #[test]
