@@ -77,10 +77,12 @@ fn a_first_trial_with_one_new_server_gets_advice_for_its_mistakes() -> Result<()
     let mut scene = Scene::with("")?;
     scene.new.servers.truncate(1);
     scene.new.lines.clear();
-    scene.follow(&format!("zke.follow={}", scene.old[scene.old.leader()?].address))?;
+    // Otherwise zkd itself would be ZooKeeper's first client, when it asks whether a login is required.
+    let logins = "enforce.auth.enabled=true\nenforce.auth.schemes=digest";
+    scene.follow(&format!("{logins}\nzke.follow={}", scene.old[scene.old.leader()?].address))?;
     scene.wait_for("warnings", "ZooKeeper has 3 servers")?;
     scene.expect(&take_over("--accept-warnings"), 1, "follows only 1")?;
-    scene.follow("")?;
+    scene.follow(logins)?;
     scene.wait_for("warnings", "[]")?;
     scene.expect(&take_over(""), 1, "connect a client to it once")?;
     mixed(scene.old[0].address, 1);
