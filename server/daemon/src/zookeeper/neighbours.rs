@@ -4,12 +4,12 @@
 //! words, and before a swap one request of a [stranger](strangers).
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use zke_consensus::swap_verdict::RunningZooKeeper;
 use zke_consensus::{Occupant, PeerNode};
 
@@ -32,6 +32,8 @@ const ANSWER_BYTES_MAX: u64 = 256 << 10;
 const GLANCE: Duration = Duration::from_millis(600);
 /// Time limit for each answer in a session, which ZooKeeper must commit. It still serves, so no client waits for this.
 const SESSION_LIMIT: Duration = Duration::from_secs(5);
+/// Time limit for an election among a majority of ZooKeeper's servers, which usually takes less than a second.
+const ELECTION_LIMIT: Duration = Duration::from_secs(5);
 /// The port for clients with TLS in Bitnami's chart, which does not allow `conf`.
 const CHART_TLS_PORT: u16 = 3181;
 /// The number of nodes that `srvr` reports for a new ZooKeeper.
@@ -94,10 +96,25 @@ impl Neighbours {
             let mode = if elects && mode.is_err() { self.mode(server).await } else { mode.ok().flatten() };
             (elects, mode.filter(|answer| !answer.contains("zkd")).map(|answer| (server, answer)))
         };
-        let found = join_all(voters().filter(|server| Some(server.id) != self.own).map(look)).await;
-        let Some((server, mode)) = found.iter().find_map(|(_, serving)| serving.as_ref()) else {
+        let (others, begun) = (|| voters().filter(|server| Some(server.id) != self.own), Instant::now());
+        let is_electing = async || {
+            let answers = join_all(others().map(|server| self.ask(server, "srvr"))).await;
+            answers.iter().flatten().any(|answer| answer.contains("not currently serving"))
+        };
+        // If this server was the leader, the others are about to elect a new one.
+        let (server, mode, requires_login) = loop {
+            let found = join_all(others().map(look)).await;
             let serves = 2 * found.iter().filter(|(elects, _)| *elects).count() > voters().count();
-            return RunningZooKeeper { serves, ..RunningZooKeeper::default() };
+            let is_late = begun.elapsed() > ELECTION_LIMIT;
+            match found.into_iter().find_map(|(_, serving)| serving) {
+                Some((server, mode)) => match self.refuses_strangers(server).await {
+                    None if serves && !is_late => {}
+                    refuses => break (server, mode, refuses == Some(true)),
+                },
+                None if serves && !is_late && is_electing().await => {}
+                None => return RunningZooKeeper { serves, ..RunningZooKeeper::default() },
+            }
+            sleep(HOLD).await;
         };
         let in_chart = async { self.is_in_chart && stays_open(&server.peer.host, CHART_TLS_PORT).await };
         let (figures, settings, in_chart) =
@@ -109,7 +126,7 @@ impl Neighbours {
             serves: true,
             voters: lines.or(number("zk_quorum_size")).or(mode.contains("Mode: standalone").then_some(1)),
             has_tls: in_chart || number("secureClientPort=").is_some_and(|port| port > 0),
-            requires_login: self.refuses_strangers(server).await.unwrap_or(false),
+            requires_login,
             has_weights: lists_weights(&text),
             has_nodes: number("Node count:").is_some_and(|nodes| nodes > OWN_NODES),
         }

@@ -216,18 +216,21 @@ fn the_first_server_stops_if_only_zookeeper_requires_a_login() {
     let _turn = turn();
     let mut members = start_with(JARS, 3, "");
     let required = ["-Dzookeeper.enforce.auth.enabled=true", "-Dzookeeper.enforce.auth.schemes=digest"];
+    // The servers share a host, so only their lines can show their ports for clients.
+    let lines = members.lines.join("\n");
     for server in members.iter_mut() {
+        server.edit(|text| format!("{text}\n{lines}\n")).unwrap();
         let mut command = command(JARS, "");
         command.splice(1..1, required.map(str::to_owned));
         relaunch(server, command);
     }
-    members.wait_serving().unwrap();
-    members[0].kill().unwrap();
-    members.iter_mut().skip(1).for_each(|server| server.wait_serving().unwrap());
-    expect_refusal(&mut members[0], &[SETTING], "ZooKeeper refuses clients without a login");
-    assert!(!members[0].data().join(FOLDER).join(FENCE).exists());
-    launch_zkd(&mut members[0], &[&[SETTING], &required[..]].concat());
-    members[0].wait_logged("a swap is under way", 1).unwrap();
+    // The others elect a leader while zkd starts.
+    let leader = members.wait_serving().unwrap();
+    let first = &mut members[leader];
+    expect_refusal(first, &[SETTING], "ZooKeeper refuses clients without a login");
+    assert!(!first.data().join(FOLDER).join(FENCE).exists());
+    launch_zkd(first, &[&[SETTING], &required[..]].concat());
+    first.wait_logged("a swap is under way", 1).unwrap();
     swap(&mut members, &required);
     assert!(!has(&members[0], "/first"));
 }
