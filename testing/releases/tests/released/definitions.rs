@@ -57,6 +57,16 @@ fn charts(root: &Path) -> Result<Interface> {
                 items(values).for_each(|value| interface.add(format!("{name}.{parent}{}", text(value))));
             }
         }
+        // The switches of protections have no default, so the values that end them show their types.
+        let protections = chart.join("files/protections.yaml");
+        if protections.exists() {
+            for (_, protection) in fields(&read(&protections)?) {
+                for wish in items(&protection["endedBy"]).map(text) {
+                    let (path, value) = wish.split_once('=').context("a value has no =")?;
+                    interface.add_json(&format!("{name}.{path}"), &serde_saphyr::from_str(value)?);
+                }
+            }
+        }
     }
     Ok(interface)
 }
