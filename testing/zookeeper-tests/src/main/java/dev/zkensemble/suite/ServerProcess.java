@@ -133,6 +133,8 @@ public final class ServerProcess {
                 properties.put(name, System.getProperty(name));
             }
         }
+        // zkd refuses a class that it cannot load. This one only rejects logins, which zkd does for an unknown scheme too.
+        properties.values().remove("org.apache.zookeeper.test.InvalidAuthProvider");
         String section = System.getProperty("zookeeper.sasl.serverconfig", "Server");
         AppConfigurationEntry[] entries = entries(section);
         if (entries != null) {
