@@ -141,13 +141,15 @@ async fn serve(
     let binding = raft.spawn(async move { bind_peer_port(&own).await });
     let Some(bound) = signalled.run_until_cancelled(binding).await else { return Ok(StopReason::Stopped) };
     let peers = bound.context("cannot open the port for other servers")??;
-    let Some(prepared) = signalled.run_until_cancelled(prepare::open(&config)).await else {
-        return Ok(StopReason::Stopped);
-    };
-    let Prepared { disk, log_disk, swap, permit } = prepared.context("cannot start this server")?;
+    let (disk, log_disk) = prepare::lock(&config).context("cannot start this server")?;
     stats.flushes.get_or_init(|| log_disk.flushes());
+    // Probes need an answer from the first read of the disk on.
     let http = HttpPort::loading(config.admin_http.as_ref(), [disk.clone(), log_disk.clone()]).await;
     let mut http = http.context("cannot render the metrics")?;
+    let Some(prepared) = signalled.run_until_cancelled(prepare::open(&config, &disk)).await else {
+        return Ok(StopReason::Stopped);
+    };
+    let Prepared { swap, permit } = prepared.context("cannot start this server")?;
     let listening = peers.as_ref().and_then(|peers| peers.local_addr().ok());
     let location = listening.map(|socket| Location { node: members.own_node(), listens_at: socket.ip() });
     let transport = GrpcTransport::at(location, security.clone());

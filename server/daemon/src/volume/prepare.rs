@@ -19,10 +19,8 @@ use crate::files::IDENTITY;
 use crate::files::writable::{check_access, expect_writable};
 use crate::zookeeper::swap::{self, Files};
 
-/// The locked directories of a server that may start.
+/// The result of the verdict for a server that may start.
 pub(crate) struct Prepared {
-    pub disk: RealDisk,
-    pub log_disk: RealDisk,
     /// `None` without `zke.replaceZooKeeper`.
     pub swap: Option<Arc<Swap>>,
     pub permit: Permit,
@@ -75,9 +73,8 @@ pub(crate) fn judge_unused(config: &Config) -> Result<()> {
     if is_used(&config.data_dir) && is_used(&config.log_dir) { Ok(()) } else { judge(config).map(drop) }
 }
 
-/// Locks the directories, judges them, and finishes the step of a swap that an earlier process has begun.
-pub(crate) async fn open(config: &Config) -> Result<Prepared> {
-    let (disk, log_disk) = lock(config).context("cannot open the data directory")?;
+/// Judges the [locked](lock) directories, and finishes the step of a swap that an earlier process has begun.
+pub(crate) async fn open(config: &Config, disk: &RealDisk) -> Result<Prepared> {
     let old = Files::beside(config).map(Arc::new);
     let replaced = old.as_ref().filter(|_| config.replaces_zookeeper);
     if let Some(files) = replaced {
@@ -88,7 +85,7 @@ pub(crate) async fn open(config: &Config) -> Result<Prepared> {
     let resumed = replaced.zip(survey.volume.swap.and_then(Result::ok));
     // The finding must outlast the log that shows it.
     if let (State::Overtaken(_), Some((_, resumed))) = (state, &resumed) {
-        resumed.save(&disk)?;
+        resumed.save(disk)?;
     }
     // After a hand-back, a file of the same name shows whether ZooKeeper has started.
     let is_own = matches!(with_permissions(verdict, config)?, State::Own(_));
@@ -98,15 +95,17 @@ pub(crate) async fn open(config: &Config) -> Result<Prepared> {
         files: if is_own && !config.creates_tree { found.permits } else { Vec::new() },
     };
     let swap = match resumed {
-        Some((files, resumed)) => Some(Arc::new(swap::open(config, &disk, files, resumed).await?)),
+        Some((files, resumed)) => Some(Arc::new(swap::open(config, disk, files, resumed).await?)),
         None => None,
     };
-    Ok(Prepared { disk, log_disk, swap, permit })
+    Ok(Prepared { swap, permit })
 }
 
-fn lock(config: &Config) -> Result<(RealDisk, RealDisk), StorageError> {
-    let disk = RealDisk::open(&config.data_dir)?;
-    let log_disk = if shares_directory(config) { disk.clone() } else { RealDisk::open(&config.log_dir)? };
+/// Locks `dataDir` and `dataLogDir`, without reading their files.
+pub(crate) fn lock(config: &Config) -> Result<(RealDisk, RealDisk)> {
+    let open = |dir: &Path| RealDisk::open(dir).context("cannot open the data directory");
+    let disk = open(&config.data_dir)?;
+    let log_disk = if shares_directory(config) { disk.clone() } else { open(&config.log_dir)? };
     Ok((disk, log_disk))
 }
 
