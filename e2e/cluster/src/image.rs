@@ -4,7 +4,7 @@
 //! The archive is both an OCI image layout and a `docker save` archive. `ctr images import`,
 //! `docker load`, `podman load`, `skopeo copy oci-archive:` and `crane push` accept it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -100,6 +100,14 @@ impl Image {
         let Some(file) = file else { bail!("{} is not a program", program.display()) };
         let inside = format!("usr/local/bin/{file}");
         Ok(Self::new(name, &format!("/{inside}")).file(&inside, program))
+    }
+
+    /// Adds the shared libraries of `program`. An image has no `ld.so.cache`, so the loader is told their folders.
+    pub fn libraries_of(self, program: &Path) -> Result<Self> {
+        let libraries = shared_libraries([program.to_owned()].iter())?;
+        let folders: BTreeSet<&Path> = libraries.iter().filter_map(|library| library.parent()).collect();
+        let image = self.env(&format!("LD_LIBRARY_PATH={}", std::env::join_paths(folders)?.display()));
+        Ok(libraries.iter().fold(image, |image, library| image.file(&library.to_string_lossy(), library)))
     }
 
     pub(crate) fn pause(program: &Path) -> Result<Self> {
@@ -211,7 +219,7 @@ impl Image {
 
     fn layer(&self) -> Result<Vec<u8>> {
         let mut tar = tar::Builder::new(Vec::new());
-        let mut folders = std::collections::BTreeSet::new();
+        let mut folders = BTreeSet::new();
         for entry in &self.files {
             let parents: Vec<_> = Path::new(&entry.path).ancestors().skip(1).collect();
             for parent in parents.into_iter().rev().filter(|parent| *parent != Path::new("")) {

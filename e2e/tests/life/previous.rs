@@ -4,7 +4,6 @@ use std::fs;
 
 use anyhow::Result;
 use zke_e2e::image::Image;
-use zke_e2e::image::shared_libraries;
 use zke_e2e::scenario::Scenario;
 use zke_kit::build;
 use zke_kit::program::Program;
@@ -20,9 +19,7 @@ pub fn import(scenario: &Scenario, version: &str) -> Result<u32> {
     fs::create_dir_all(&folder)?;
     Program::new("strip").arg(&program).arg("-o").arg(folder.join("zkd")).run()?;
     let image = Image::of_program(&format!("ghcr.io/zkensemble/zkd:{version}"), &folder.join("zkd"))?;
-    let libraries = shared_libraries([&program].into_iter())?;
-    let image =
-        libraries.iter().fold(image, |image, library| image.file(&library.to_string_lossy(), library));
+    let image = image.libraries_of(&program)?;
     scenario.cluster.import(&image.env(&format!("ZKE_APPLY_LEVEL={LIMITED_LEVEL}")))?;
     Ok(LIMITED_LEVEL)
 }

@@ -12,7 +12,6 @@ use serde_json::json;
 use zke_e2e::cgroup::processes;
 use zke_e2e::ensemble::{Ensemble, manifest};
 use zke_e2e::image::Image;
-use zke_e2e::image::shared_libraries;
 use zke_e2e::network::HOST;
 use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
@@ -88,8 +87,7 @@ fn measure(binaries: &Path, nodes: u32) -> Result<()> {
 fn image(binaries: &Path) -> Result<Image> {
     let zkd = binaries.join("zkd");
     let image = Image::of_program(&format!("{REPOSITORY}:{}", env!("CARGO_PKG_VERSION")), &zkd)?;
-    let libraries = shared_libraries([zkd].iter())?;
-    Ok(libraries.iter().fold(image, |image, library| image.file(&library.to_string_lossy(), library)))
+    image.libraries_of(&zkd)
 }
 
 /// Waits for a process `zkd backup`, and returns its peak of resident memory when it has ended.

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use zke_cluster::image::{Image, shared_libraries};
+use zke_cluster::image::Image;
 use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::packages::install_programs;
@@ -56,6 +56,5 @@ pub fn describe(program: &Path) -> Result<Image> {
     // The replay cache is in /var/tmp.
     let image = with_official_paths(Image::of_program(&(name(SERVER) + SUFFIX), program)?).volume("/var/tmp");
     let licences = LIBRARIES.map(|package| PathBuf::from(format!("/usr/share/doc/{package}/copyright")));
-    let files = shared_libraries([program.to_owned()].iter())?.into_iter().chain(licences);
-    Ok(files.fold(image, |image, file| image.file(&file.to_string_lossy(), &file)))
+    licences.iter().fold(image, |image, file| image.file(&file.to_string_lossy(), file)).libraries_of(program)
 }

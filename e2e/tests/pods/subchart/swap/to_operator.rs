@@ -1,7 +1,7 @@
 //! Moves a swapped release to the operator as docs/tasks/chart-operations.md says, while a Java client checks its writes.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use zke_e2e::chart_move::ChartMove;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::firewall::Firewall;
-use zke_e2e::image::{Image, shared_libraries};
+use zke_e2e::image::Image;
 use zke_e2e::kubectl::condition;
 use zke_e2e::old_servers::OldChart;
 use zke_e2e::rules::{Rules, SMALL_MIB};
@@ -372,6 +372,5 @@ fn shell_image() -> Result<Image> {
     let shell = PathBuf::from("/bin/sh");
     let image =
         Image::new("docker.io/library/busybox:1.37", "/bin/sh").file("bin/sh", &shell.canonicalize()?);
-    let add = |image: Image, library: &Path| image.file(&library.to_string_lossy(), library);
-    Ok(shared_libraries([&shell].into_iter())?.iter().map(PathBuf::as_path).fold(image, add))
+    image.libraries_of(&shell)
 }
