@@ -14,7 +14,7 @@ ensemble:
   moveToOperator: ""
   # With Helm only: the number of members with a vote, as the first step of a shrink. replicaCount when not set.
   voters: null
-  # With Helm only: allows logins for several members although networkPolicy.enabled is false. Port 2888 has no login.
+  # With Helm only: allows logins for several members although networkPolicy.enabled is false. Below apply level 9, port 2888 has no login.
   allowOpenMemberPort: false
   # Name of the ZkEnsemble, of its pods and of its claims. The full name when empty.
   name: ""

@@ -53,6 +53,7 @@ use crate::log_size;
 use crate::membership::configuration;
 use crate::membership::promises::Promises;
 use crate::proposals::proposer::Busy;
+use crate::recognition::Recognition;
 use crate::replica::DAMAGED;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::detach;
@@ -96,8 +97,17 @@ impl<R: AsyncRuntime> MemberHandle<R> {
 
     /// Puts the parts of the member together and starts their tasks.
     fn run(opened: MemberParts<R>) -> MemberHandle<R> {
-        let MemberParts { core, addresses, promises, history, snapshots, sole_member, volume_watch, is_full } =
-            opened;
+        let MemberParts {
+            core,
+            addresses,
+            promises,
+            stored_key,
+            history,
+            snapshots,
+            sole_member,
+            volume_watch,
+            is_full,
+        } = opened;
         let (space, log_room) = (volume_watch.space.clone(), volume_watch.log_room.clone());
         let (promises, barriers) = (Arc::new(promises), Arc::new(Barriers::default()));
         let log_queue = Arc::new(LogQueue::new(core.clone(), log_room.clone()));
@@ -116,6 +126,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         }
         let acceptor = Arc::new(Acceptor {
             addresses: addresses.clone(),
+            recognition: Recognition::new(core.clone(), addresses.clone(), stored_key),
             history,
             serving: serving.clone(),
             core: core.clone(),
@@ -186,6 +197,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     update_addresses(core, addresses),
                     acceptor.raft_thread.run(),
                     acceptor.follow_claim(),
+                    acceptor.recognition.run(),
                 )
             };
             // These futures must be polled in this order and in one task: see `Checks::next`.
@@ -387,8 +399,8 @@ impl<R: AsyncRuntime> MemberHandle<R> {
         certified_name: Option<&str>,
         stream: FrameStream,
     ) -> Result<impl Future<Output = ()> + Send + use<R>, Refusal> {
-        self.parts.acceptor.check_hello(&hello, certified_name).await?;
-        Ok(self.parts.acceptor.clone().serve_stream(hello, stream))
+        let caller = self.parts.acceptor.check_hello(&hello, certified_name).await?;
+        Ok(self.parts.acceptor.clone().serve_stream(hello, caller, stream))
     }
 
     /// Completes when this member cannot continue: because its disk failed, or did not respond while this

@@ -10,8 +10,8 @@ use openraft_rt_tokio::TokioRuntime as Tokio;
 use crate::handle::survey::MemberReport;
 use crate::history::frames::{Answer as Outlined, Verdict};
 use crate::membership::founding::{Answer as Founding, FoundingRequest, Record};
-use crate::membership::probe::ProbeAnswer;
 use crate::snapshots::transfer_frame::{Answer, Header};
+use crate::transport::key::Trust;
 use crate::transport::link_frame::{FromLeader, ToLeader};
 use crate::transport::peer::Hello;
 use crate::types::RaftVote;
@@ -25,7 +25,7 @@ use crate::types::codec::{self, DecodeError, Decoded};
 pub fn frames(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     check_round_trip(&bytes, Hello::decode, Hello::encode);
-    check_round_trip(&bytes, ProbeAnswer::decode, ProbeAnswer::encode);
+    check_round_trip(&bytes, Trust::decode, |(disk, trust)| trust.encode_after(disk));
     check_round_trip(&bytes, MemberReport::decode, MemberReport::encode);
     check_round_trip(&bytes, FoundingRequest::decode, FoundingRequest::encode);
     check_round_trip(&bytes, Founding::decode, Founding::encode);

@@ -96,7 +96,7 @@ struct TermState<R: AsyncRuntime> {
     /// Members that have reported little room on their volumes.
     low_on_space: BTreeSet<MemberId>,
     /// The apply levels that members have reported with their links in this term.
-    apply_levels: BTreeMap<MemberId, u32>,
+    apply_levels: apply_level::Reports,
     /// The sequence of the last proposal to raise the apply level.
     level_proposal: Option<u64>,
     agreement: Agreement,
@@ -158,6 +158,12 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) fn begin(self: &Arc<Self>, term: u64) {
         self.core.replica.lead(term);
         let (append_results, results_receiver) = mpsc::channel(APPENDS_UNRESOLVED_MAX);
+        let mut apply_levels = apply_level::Reports::default();
+        apply_levels.report(
+            self.core.member.id(),
+            self.core.options.newest_apply_level,
+            self.core.clock.boot_ms(),
+        );
         *self.state.lock() = Some(TermState {
             term,
             sequencer: Sequencer::default(),
@@ -170,7 +176,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             holding: false,
             is_distant: false,
             low_on_space: BTreeSet::new(),
-            apply_levels: BTreeMap::from([(self.core.member.id(), self.core.options.newest_apply_level)]),
+            apply_levels,
             level_proposal: None,
             namesakes: Namesakes::default(),
             agreement: Agreement::default(),

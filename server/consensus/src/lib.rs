@@ -35,6 +35,7 @@ mod membership;
 mod options;
 mod proposals;
 mod raft;
+mod recognition;
 mod replica;
 pub mod runtime;
 mod snapshots;
@@ -74,6 +75,7 @@ pub use space::memory_budget::{MeasureMemory, Memory, memory_holds, memory_limit
 pub use space::usage::{Medium, Shortage};
 pub use space::volume_budget::volume_bytes_min;
 pub use timeouts::Timeouts;
+pub use transport::key::Key;
 pub use transport::peer::Refusal;
 pub use types::PeerNode;
 pub use types::stored::stored_voters;

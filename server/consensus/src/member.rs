@@ -9,11 +9,13 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use zke_admin::roles::Role;
 use zke_storage::{DiskState, Identity, StorageError};
 use zke_tree::{EnsembleId, MemberId, Origin, expect_apply_level};
 
 use crate::runtime::durable::Durable;
+use crate::transport::key::Key;
 use crate::transport::peer::{Hello, Refusal, StreamKind};
 
 /// This process and its disk: the identity, the name for other members, and the incarnation.
@@ -23,6 +25,8 @@ pub struct Member {
     joins_by_itself: bool,
     newest_apply_level: u32,
     identity: Durable<Identity>,
+    /// The key in each hello: see [`crate::recognition`].
+    key: Mutex<Option<Key>>,
     is_isolated: AtomicBool,
     is_handing_back: AtomicBool,
     has_admitted_clients: AtomicBool,
@@ -34,12 +38,14 @@ impl Member {
         joins_by_itself: bool,
         newest_apply_level: u32,
         identity: Durable<Identity>,
+        key: Option<Key>,
     ) -> Member {
         Member {
             name,
             joins_by_itself,
             newest_apply_level,
             identity,
+            key: Mutex::new(key),
             is_isolated: AtomicBool::new(false),
             is_handing_back: AtomicBool::new(false),
             has_admitted_clients: AtomicBool::new(false),
@@ -56,6 +62,17 @@ impl Member {
 
     pub fn identity(&self) -> Identity {
         self.identity.read().clone()
+    }
+
+    pub(crate) fn key(&self) -> Option<Key> {
+        *self.key.lock()
+    }
+
+    /// Uses the key of the current leader from now on, if both have one.
+    pub(crate) fn adopt_key(&self, leaders: Option<Key>) {
+        if let Some((own, leaders)) = self.key.lock().as_mut().zip(leaders) {
+            *own = leaders;
+        }
     }
 
     pub fn id(&self) -> MemberId {
@@ -190,6 +207,7 @@ impl Member {
             from_incarnation: identity.incarnation,
             newest_apply_level: self.newest_apply_level,
             to: Some(to),
+            key: self.key(),
         })
     }
 
@@ -210,6 +228,7 @@ impl Member {
             from_incarnation: identity.incarnation,
             newest_apply_level: self.newest_apply_level,
             to: None,
+            key: self.key(),
         }
     }
 
@@ -306,6 +325,7 @@ mod tests {
             from_incarnation: 1,
             newest_apply_level: 1,
             to: Some(MemberId(1)),
+            key: None,
         }
     }
 
@@ -361,7 +381,13 @@ mod tests {
     fn only_an_invitation_renews_a_retired_disk() {
         let member = |state| {
             let identity = Identity { state, ..identity(Some(ENSEMBLE)) };
-            Member::new("server.1".to_owned(), true, 1, Durable::new(identity, Worker::Inline, |_| Ok(())))
+            Member::new(
+                "server.1".to_owned(),
+                true,
+                1,
+                Durable::new(identity, Worker::Inline, |_| Ok(())),
+                None,
+            )
         };
         let (retired, other) = (member(DiskState::Retired), member(DiskState::Member));
         assert!(!retired.may_rejoin(&other.probe_hello()));

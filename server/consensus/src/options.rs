@@ -65,6 +65,8 @@ pub struct Options {
     pub newest_apply_level: u32,
     /// The highest level to which this member raises the apply level by itself, while it leads.
     pub apply_level_max: Option<u32>,
+    /// The time for which all members must support a level before an ensemble that has served raises it by itself.
+    pub apply_level_delay_ms: u64,
 }
 
 /// The relation between the configuration in `/zookeeper/config` and the membership: one is changed, and the other
@@ -104,6 +106,7 @@ impl Default for Options {
             may_found: true,
             newest_apply_level: zke_tree::newest_apply_level(),
             apply_level_max: None,
+            apply_level_delay_ms: 0,
         }
     }
 }
@@ -111,6 +114,13 @@ impl Default for Options {
 impl Options {
     /// The queue fills only if the disk is slower than the network, and a longer one would then only increase the latency.
     pub const LOG_QUEUE_BYTES: u64 = 16 << 20;
+
+    /// Whether clients can add servers that this server's file never lists.
+    pub(crate) fn can_grow(&self) -> bool {
+        self.settings.reconfig_enabled
+            && matches!(self.configured, Configured::ByClients { .. })
+            && !self.is_in_chart
+    }
 
     /// Returns the length of the serving lease, in milliseconds. The leader may delay a grant until its next heartbeat,
     /// so a lease that is shorter than its own could end before it is renewed.

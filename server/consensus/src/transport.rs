@@ -5,5 +5,6 @@ pub(crate) mod dials;
 pub(crate) mod direct;
 mod disk_frame;
 pub mod grpc;
+pub(crate) mod key;
 pub(crate) mod link_frame;
 pub mod peer;

@@ -126,12 +126,6 @@ impl Membership {
     pub fn security(&self) -> Result<Security, TlsError> {
         Ok(match self {
             Membership::Servers { listening: PeerListenConfig { callers: Callers::Private, .. }, .. } => {
-                // `zke report` keeps the messages of this target.
-                tracing::warn!(
-                    target: "zkd::start",
-                    "the servers use plain text: everybody who reaches their port from a private address can read and \
-                     change all data. Do not publish that port, or set sslQuorum=true and name certificates"
-                );
                 Security::PrivateNetworks
             }
             Membership::Alone | Membership::Servers { tls: None, .. } => Security::Plain,

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use zke_consensus::runtime::clock::SystemClock;
 use zke_consensus::transport::grpc::{GrpcTransport, Location, SharedTransport};
-use zke_consensus::{Drivers, MemberHandle, Options, Setup, StartError, TokioRuntime, serve_members};
+use zke_consensus::{Drivers, Key, MemberHandle, Options, Setup, StartError, TokioRuntime, serve_members};
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
 use zke_front::telemetry::audit::Audit;
@@ -56,6 +56,8 @@ const FRONT_THREADS: usize = 1;
 /// The longest time for which a majority of empty servers waits for the others. In ZooKeeper, `initLimit` limits the
 /// transfer of a snapshot, so many files allow hours.
 const FIRST_START_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The time in which an update can be reverted without a setting: one hour, as under the operator.
+const APPLY_LEVEL_DELAY_MS: u64 = 60 * 60 * 1_000;
 /// Time limit for stopping Raft, whose last flush never ends on a disk that hangs. Unacknowledged writes may be lost.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(1);
 /// Time limit for writing the rest of the audit log at shutdown. Its queue holds at most one second of writes.
@@ -365,6 +367,7 @@ fn setup(
         name: members.own_node().name,
         joins_by_itself: !managed,
         fresh_member_id: rand::random::<u64>().max(1),
+        fresh_key: matches!(members, Membership::Servers { tls: None, .. }).then(|| Key(rand::random())),
         options: Options {
             session_timeout_ms_min,
             sync_limit_ms: u64::from(config.sync_limit_ticks.unsigned_abs())
@@ -389,6 +392,7 @@ fn setup(
             may_found: false,
             newest_apply_level: newest_apply_level(),
             apply_level_max: config.apply_level_max,
+            apply_level_delay_ms: if config.apply_level_max.is_some() { 0 } else { APPLY_LEVEL_DELAY_MS },
         },
         drivers: Drivers::Threads,
         transport: Arc::new(SharedTransport(transport)),

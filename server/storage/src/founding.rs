@@ -14,6 +14,8 @@ pub const SWAP: RecordFile = RecordFile { name: "swap", magic: *b"zke-swp\n" };
 pub const SWAP_NOTES: RecordFile = RecordFile { name: "swap-notes", magic: *b"zke-swn\n" };
 /// The uid of the PersistentVolumeClaim under which this disk is known to be no older copy. Releases up to 0.6.0 ignore it.
 pub const CLAIM: RecordFile = RecordFile { name: "claim", magic: *b"zke-pvc\n" };
+/// The key with which members without mutual TLS recognise each other. Releases up to 0.6.0 ignore it.
+pub const KEY: RecordFile = RecordFile { name: "members-key", magic: *b"zke-key\n" };
 
 const VERSION: u8 = 1;
 /// Maximum size of the file: enough for 255 servers with the longest host names.

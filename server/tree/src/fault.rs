@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 51] = [
+pub const MUTANTS: [&str; 56] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -85,6 +85,11 @@ pub const MUTANTS: [&str; 51] = [
     "short-log-counted",
     "weights-ignored",
     "fence-trusted",
+    "any-key-accepted",
+    "blank-trusts-all",
+    "any-question-answered",
+    "tolerated-for-ever",
+    "key-not-stored",
 ];
 
 /// Whether this mutant is enabled in this process.

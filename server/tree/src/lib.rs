@@ -37,8 +37,8 @@ pub use entries::configuration::{CONFIG_PATH, Configuration, Reconfig};
 pub use entries::follow_step::{CopiedNode, CopyStep, Finding, FollowStep, Notes};
 pub use entries::ids::{EnsembleId, LogIndex, MemberId, Origin, ParseIdError, Term};
 pub use entries::level::{
-    ApplyLevelTooNew, FOLLOW_LEVEL, KEEPER_LEVEL, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL, expect_apply_level,
-    newest_apply_level,
+    ApplyLevelTooNew, FOLLOW_LEVEL, KEEPER_LEVEL, KEY_LEVEL, OLDEST_APPLY_LEVEL, SUBTREE_LEVEL,
+    expect_apply_level, newest_apply_level,
 };
 pub use entries::owner::Owner;
 pub use entries::proposal::{CorruptProposal, Proposal, Settings};

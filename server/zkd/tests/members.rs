@@ -23,6 +23,7 @@ mod recovery;
 mod secrets;
 mod service;
 mod slow_disk;
+mod strangers;
 mod streams;
 mod transfer;
 

@@ -103,9 +103,13 @@ impl SimNetwork {
 
     /// Disconnects the process on this machine: its streams break, and connections to it are refused.
     pub fn unplug(&self, member: usize) {
-        let mut inner = self.inner.lock();
-        *inner.unplugged.entry(member).or_default() += 1;
-        inner.listeners.retain(|_, (listening, ..)| *listening != member);
+        *self.inner.lock().unplugged.entry(member).or_default() += 1;
+        self.refuse_calls(member);
+    }
+
+    /// Refuses new streams from other members to the present process of this one. Its own calls still work.
+    pub fn refuse_calls(&self, member: usize) {
+        self.inner.lock().listeners.retain(|_, (listening, ..)| *listening != member);
     }
 
     /// Blocks the links between one member and all others, in both directions.

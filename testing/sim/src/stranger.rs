@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt as _;
-use zke_consensus::AsyncRuntime;
 use zke_consensus::transport::peer::{FrameStream, Hello, StreamKind};
+use zke_consensus::{AsyncRuntime, Key};
 use zke_sim_runtime::SimRuntime;
-use zke_tree::{Command, MemberId, Now, Origin, Proposal, Settings, newest_apply_level};
+use zke_tree::{Command, EnsembleId, MemberId, Now, Origin, Proposal, Settings, newest_apply_level};
 
 use crate::commands;
 use crate::world::World;
@@ -49,6 +49,7 @@ pub fn propose(world: &World, member: usize, commands: Vec<Command>) -> bool {
         from_incarnation: ORIGIN.incarnation,
         newest_apply_level: newest_apply_level(),
         to: Some(identity.member),
+        key: None,
     };
     let (near, far) = FrameStream::pair();
     let accepted =
@@ -64,6 +65,41 @@ pub fn propose(world: &World, member: usize, commands: Vec<Command>) -> bool {
         drop(near);
     });
     true
+}
+
+/// Makes every call to a running member in the name of another server, without a key and with a guessed one.
+///
+/// # Panics
+/// If the member accepts a stream, or answers a question that has an effect.
+pub async fn impersonate(world: &World, member: usize) {
+    for key in [None, Some(Key([0xee; 32]))] {
+        for kind in StreamKind::ALL {
+            let Some(stream) = open(world, member, kind, key).await else { continue };
+            assert_eq!(kind, StreamKind::Probe, "KEY: member {member} accepts the stream of a stranger");
+            // This asks for a promise to a late attempt at a first start.
+            let answer = stream.call([&[2][..], &[0x7f; 16]].concat().into()).await;
+            assert!(answer.is_err(), "KEY: member {member} has made a promise to a stranger");
+        }
+    }
+}
+
+/// Opens a stream with the public ids of the next server. Returns `None` if it is refused, or if the member does not run.
+pub async fn open(world: &World, member: usize, kind: StreamKind, key: Option<Key>) -> Option<FrameStream> {
+    let (called, next) = (world.process(member)?.clients.member.clone(), (member + 1) % world.machines());
+    let (identity, is_named) = (called.status().identity, kind != StreamKind::Probe);
+    let hello = Hello {
+        kind,
+        ensemble: is_named.then(|| identity.ensemble.unwrap_or(EnsembleId([0xee; 16]))),
+        from: world.process(next).map_or(ORIGIN.member, |process| process.clients.member.origin().member),
+        from_name: world.node(next).name,
+        from_incarnation: u64::MAX,
+        newest_apply_level: newest_apply_level(),
+        to: is_named.then_some(identity.member),
+        key,
+    };
+    let (near, far) = FrameStream::pair();
+    world.spawn(called.accept(hello, None, far).await.ok()?);
+    Some(near)
 }
 
 /// The link frame of a proposal.

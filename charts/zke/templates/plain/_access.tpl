@@ -29,12 +29,9 @@ The part of "zke.translation" for logins and TLS. A value for security acts or i
   {{- $_ := merge $access.settings (dict "enforce.auth.enabled" "true" "enforce.auth.schemes" (empty $auth.usersSecretRef | ternary "x509" "sasl")) }}
 {{- end }}
 {{- $policy := mergeOverwrite (deepCopy (.spec.networkPolicy | default dict)) (.own.networkPolicy | default dict) }}
-{{- $areSeveral := gt (int .spec.replicas) 1 }}
-{{- if and (eq (toString $policy.enabled) "false") (or $areSeveral $hasLogins) }}
-  {{- if and $areSeveral $hasLogins (ne (toString $values.ensemble.allowOpenMemberPort) "true") }}
-    {{- fail "without the NetworkPolicy, every pod can bypass the logins through port 2888 of the members. Set networkPolicy.enabled to true, or ensemble.allowOpenMemberPort if something else protects that port" }}
-  {{- end }}
-networkPolicy.enabled is false, so every pod in the cluster can read and change all data through port 2888 of the members.
+{{- /* For 0.6.0: a template cannot see whether the ensemble has apply level 9, at which its members refuse strangers. */}}
+{{- if and (eq (toString $policy.enabled) "false") (gt (int .spec.replicas) 1) $hasLogins (ne (toString $values.ensemble.allowOpenMemberPort) "true") }}
+  {{- fail "without the NetworkPolicy, every pod can bypass the logins through port 2888 of the members, until an hour after an update from 0.6.0. Set networkPolicy.enabled to true. Or set ensemble.allowOpenMemberPort, if the ensemble is new, has apply level 9, or something else protects that port" }}
 {{- end }}
 {{- end }}
 

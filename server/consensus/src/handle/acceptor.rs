@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use futures::stream::{self, StreamExt};
+use futures::{FutureExt as _, TryFutureExt as _};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError, VoteResponse};
@@ -27,8 +27,10 @@ use crate::leadership::Leadership;
 use crate::link::serving::ServingState;
 use crate::log_queue::{LogQueue, Need};
 use crate::member::SenderInfo;
+use crate::membership::founding::FoundingRequest;
 use crate::membership::probe::ProbeAnswer;
 use crate::membership::promises::Promises;
+use crate::recognition::{Caller, Recognition};
 use crate::runtime::latest::Latest;
 use crate::snapshots::continuity::LacksCommands;
 use crate::snapshots::transfer_frame::{Answer, Header};
@@ -36,6 +38,7 @@ use crate::snapshots::{Snapshots, transfer};
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
 use crate::transport::addresses::Addresses;
+use crate::transport::key::Key;
 use crate::transport::peer::{END_DEADLINE, FrameStream, Hello, Refusal, StreamKind};
 use crate::types::stored::from_raft;
 use crate::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, codec, log_id};
@@ -51,6 +54,7 @@ const DISK_DEADLINE: Duration = Duration::from_secs(10);
 /// Serves the streams from other members.
 pub(crate) struct Acceptor<R: AsyncRuntime> {
     pub(crate) addresses: Arc<Addresses<R>>,
+    pub(crate) recognition: Recognition<R>,
     pub(crate) core: Arc<Core<R>>,
     pub(crate) leadership: Arc<Leadership<R>>,
     pub(crate) history: Arc<History>,
@@ -76,11 +80,19 @@ impl<R: AsyncRuntime> Acceptor<R> {
         &self,
         hello: &Hello,
         certified_name: Option<&str>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Caller, Refusal> {
         if certified_name.is_some_and(|name| name != hello.from_name) {
             return Err(Refusal::WrongCertificate);
         }
+        // Only a probe that is no invitation has no ensemble. Its question decides whether a stranger may ask it.
+        let caller = match hello.ensemble {
+            Some(_) => self.recognition.recognise(hello).await,
+            None => self.recognition.known(hello),
+        };
         if let Some(ensemble) = hello.ensemble {
+            if caller == Caller::Stranger {
+                return Err(Refusal::Stranger);
+            }
             self.promises.caller.get_or_init(|| ensemble);
         }
         // Any other stream would make a blank disk join.
@@ -105,13 +117,28 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let known = SenderInfo { retired, apply_level, name: name.as_deref() };
         // A blank disk records that it joins.
         let checked = after_disk::<R, _>(self.core.member.check_hello(hello, known).map(Ok)).await;
-        checked.map_err(|late| Refusal::Storage(StorageError::io("write to", "the data directory", late)))?
+        checked
+            .map_err(|late| Refusal::Storage(StorageError::io("write to", "the data directory", late)))??;
+        Ok(caller)
     }
 
     /// Serves a stream whose hello was accepted, until one side ends it.
-    pub(crate) async fn serve_stream(self: Arc<Self>, hello: Hello, stream: FrameStream) {
-        let served = match hello.kind {
-            StreamKind::Append => self.serve_append(hello.from, stream).await,
+    pub(crate) async fn serve_stream(self: Arc<Self>, hello: Hello, caller: Caller, stream: FrameStream) {
+        let served = tokio::select! {
+            biased;
+            served = self.serve_kind(&hello, stream) => served,
+            () = self.recognition.rejected(&hello), if caller == Caller::Tolerated => {
+                Err(Refusal::Stranger.into())
+            }
+        };
+        if let Err(error) = served {
+            tracing::debug!(from = ?hello.from_name, kind = ?hello.kind, %error, "a stream from a member ended");
+        }
+    }
+
+    async fn serve_kind(self: &Arc<Self>, hello: &Hello, stream: FrameStream) -> io::Result<()> {
+        match hello.kind {
+            StreamKind::Append => self.clone().serve_append(hello.from, hello.key, stream).await,
             StreamKind::Vote | StreamKind::PreVote | StreamKind::TransferLeader => {
                 self.serve_call(hello.kind, hello.from, stream).await
             }
@@ -119,14 +146,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
             StreamKind::Link => {
                 self.leadership.clone().serve_link(hello.origin(), hello.newest_apply_level, stream).await
             }
-            StreamKind::Probe => self.serve_probe(&hello, stream).await,
+            StreamKind::Probe => self.serve_probe(hello, stream).await,
             StreamKind::Survey => {
                 stream.send_last::<R>(self.report().encode()).await;
                 Ok(())
             }
-        };
-        if let Err(error) = served {
-            tracing::debug!(from = %hello.from_name, kind = ?hello.kind, %error, "a stream from a member ended");
         }
     }
 
@@ -134,7 +158,12 @@ impl<R: AsyncRuntime> Acceptor<R> {
     ///
     /// A leader must not hand over to a member whose disk hangs. So an answer either reports the state of the disk, or waits
     /// until the entries that the log had at the arrival of its request are durable.
-    async fn serve_append(self: Arc<Self>, from: MemberId, stream: FrameStream) -> io::Result<()> {
+    async fn serve_append(
+        self: Arc<Self>,
+        from: MemberId,
+        key: Option<Key>,
+        stream: FrameStream,
+    ) -> io::Result<()> {
         let FrameStream { outgoing, incoming } = stream;
         let number = self.append_streams.fetch_add(1, Relaxed);
         // Raft limits the number of unanswered requests.
@@ -145,6 +174,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
                 let mut frame = stream.incoming.recv().await?;
                 let disks = EnsembleDisks::take_from(&mut frame);
                 let request = inner.admit_append(from, number, frame, &stream).await?;
+                inner.core.member.adopt_key(key);
                 Some(((request, disks), (inner, stream)))
             },
         );
@@ -346,8 +376,19 @@ impl<R: AsyncRuntime> Acceptor<R> {
         if self.core.member.joins_by_itself() {
             let request = R::timeout(END_DEADLINE, stream.incoming.recv()).await.ok().flatten();
             if let Some(request) = request.filter(|request| !request.is_empty()) {
+                let question = FoundingRequest::decode(request).map_err(io::Error::other)?;
+                if let FoundingRequest::Announce(lines) = &question {
+                    self.recognition.expect_pod(hello, lines);
+                }
+                let has_effect = question.has_effect();
+                #[cfg(feature = "fault")]
+                let has_effect = has_effect && !is_on("any-question-answered");
+                if has_effect && self.recognition.recognise(hello).await == Caller::Stranger {
+                    return Err(Refusal::Stranger.into());
+                }
                 self.leadership.report_namesake(hello);
-                let answer = self.promises.answer_question(&self.core, request, hello);
+                let answer =
+                    self.promises.answer(&self.core, question, &hello.from_name).map_err(io::Error::other);
                 let mut answer = after_disk::<R, _>(answer).await?;
                 if let Some(swap) = &mut answer.swap {
                     swap.sockets = self.addresses.sockets();
@@ -357,7 +398,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
             }
         }
         let identity = self.core.member.identity();
-        stream.send_last::<R>(ProbeAnswer::of(&identity, self.core.member.name()).encode()).await;
+        let disk = ProbeAnswer::of(&identity, self.core.member.name());
+        // For 0.6.0: it sends no key, and refuses a longer answer.
+        let answer =
+            if hello.key.is_some() { self.recognition.trust().encode_after(&disk) } else { disk.encode() };
+        stream.send_last::<R>(answer).await;
         if self.core.member.may_rejoin(hello) {
             tracing::warn!(
                 "this server was removed and added again: restarting empty; the old data is kept in set-aside-*"

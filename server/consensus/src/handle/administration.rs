@@ -105,7 +105,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// Proposes the apply levels up to `to`, as far as every member supports them. The status shows the result.
     pub async fn raise_apply_level(&self, control_epoch: u64, to: u32) -> Result<(), AdminError> {
         self.parts.core.expect_control(control_epoch).await?;
-        self.parts.leadership.raise_apply_level_to(self.status().term.0, to);
+        self.parts.leadership.raise_apply_level_to(self.status().term.0, to, 0);
         Ok(())
     }
 

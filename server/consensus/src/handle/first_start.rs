@@ -26,7 +26,6 @@ use crate::membership::founding::{
     self, Answer, Ballot, Decision, FoundingRequest, InitialConfig, InitialServer, Occupant, Record,
     UNKNOWN_ENSEMBLE, is_majority,
 };
-use crate::options::Configured;
 use crate::types::PeerNode;
 
 /// The time between two checks of the other servers.
@@ -170,9 +169,7 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     async fn sole_obstacle(&self, check: u32) -> Result<Option<String>, AdminError> {
         let Parts { core, promises, .. } = &*self.parts;
         let options = &core.options;
-        let can_grow = options.settings.reconfig_enabled
-            && matches!(options.configured, Configured::ByClients { .. })
-            && !options.is_in_chart;
+        let can_grow = options.can_grow();
         if can_grow && let Some(ensemble) = promises.caller.get() {
             promises.meet(*ensemble).await.map_err(failed)?;
         }

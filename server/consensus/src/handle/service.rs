@@ -32,6 +32,7 @@ use zke_net::tls::{PeerInfo, TlsError};
 use zke_tree::MemberId;
 
 use crate::handle::MemberHandle;
+use crate::recognition::Caller;
 use crate::transport::direct::Direct;
 use crate::transport::grpc::v1::peer_server::{Peer, PeerServer};
 use crate::transport::grpc::v1::{Frame, Nothing};
@@ -176,7 +177,9 @@ impl Service {
         // A probe is accepted from every server, also of another ensemble, so it cannot move a member.
         let is_member =
             || self.member.parts.core.membership().nodes().any(|(_, node)| node.name == hello.from_name);
-        if let Some(source) = caller.source.filter(|_| hello.kind != StreamKind::Probe || !is_member()) {
+        if let Some(source) = caller.source.filter(|_| hello.kind != StreamKind::Probe || !is_member())
+            && self.member.parts.acceptor.recognition.known(&hello) != Caller::Stranger
+        {
             self.learn(&hello.from_name, metadata, source);
         }
         Ok((far, serving))

@@ -9,7 +9,7 @@ use zke_storage::{
     Disk, DiskState, Identity, Log, LogId, LogInline, LogOptions, LogThread, Pace, Reserve, SnapshotStore,
     StorageError, Vote,
 };
-use zke_tree::{Origin, State, expect_apply_level};
+use zke_tree::{KEY_LEVEL, Origin, State, expect_apply_level};
 
 use crate::core::Core;
 use crate::history::History;
@@ -27,6 +27,7 @@ use crate::raft::network::Network;
 use crate::raft::network::comparison::Confirm;
 use crate::raft::sole_member::SoleMember;
 use crate::raft::state_machine::StateMachine;
+use crate::recognition::{self, StoredKey};
 use crate::replica::age_clock::AgeClock;
 use crate::replica::{Observer, Replica};
 use crate::runtime::clock::Clock;
@@ -40,6 +41,7 @@ use crate::space::log_room::LogRoom;
 use crate::space::memory_budget::{MeasureMemory, Memory};
 use crate::space::{Limits, Space, volume_budget};
 use crate::transport::addresses::Addresses;
+use crate::transport::key::Key;
 use crate::transport::peer::Transport;
 use crate::types::stored::from_raft;
 use crate::types::{RaftLogId, codec, log_id};
@@ -68,6 +70,9 @@ pub struct Setup<D: Disk> {
     /// A random number except 0, drawn for each start. It becomes the id of the disk, if the disk has none yet, and
     /// determines the next incarnation.
     pub fresh_member_id: u64,
+    /// Random bytes, drawn for each start. They become the key of a disk that has none. `None` if certificates identify the
+    /// members, or if there is no port for them.
+    pub fresh_key: Option<Key>,
     pub options: Options,
     pub drivers: Drivers,
     pub transport: Arc<dyn Transport>,
@@ -95,6 +100,7 @@ pub(crate) struct MemberParts<R: AsyncRuntime> {
     pub(crate) core: Arc<Core<R>>,
     pub(crate) addresses: Arc<Addresses<R>>,
     pub(crate) promises: Promises,
+    pub(crate) stored_key: Option<StoredKey>,
     pub(crate) history: Arc<History>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) sole_member: Arc<SoleMember>,
@@ -108,17 +114,25 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     #[cfg(feature = "fault")]
     let fresh_member_id = crate::fault::member_id(&setup.name, fresh_member_id);
     let segment_bytes = volume_budget::segment_bytes(&log_disk, segment_bytes_max)?;
+    let rare_calls = if matches!(drivers, Drivers::Threads) { Worker::pool() } else { Worker::Inline };
+    let identity = Identity::load_or_create(&disk, || fresh_member_id)?;
+    // This comes before the disk gets an ensemble, after which it could not be told from that of an earlier release.
+    let is_unused = matches!(identity.state, DiskState::Blank | DiskState::Restoring);
+    let is_new =
+        is_unused && setup.swap.as_ref().is_none_or(|swap| swap.is_undecided() && !swap.has_offered_files());
+    let load_key = |fresh| recognition::load(&disk, fresh, is_new, rare_calls.clone());
+    let stored_key = setup.fresh_key.map(load_key).transpose()?;
+    let key = stored_key.as_ref().and_then(|stored| stored.read().or(setup.fresh_key));
     let (identity, store) =
-        open_disk(&disk, &log_disk, segment_bytes, fresh_member_id, setup.joins_by_itself)?;
+        open_disk(identity, &disk, &log_disk, segment_bytes, fresh_member_id, setup.joins_by_itself)?;
     let must_exist = identity.has_log();
     let rejoins = identity.state == DiskState::Blank && identity.ensemble.is_some();
     let origin = Origin { member: identity.member, incarnation: identity.incarnation };
-    let rare_calls = if matches!(drivers, Drivers::Threads) { Worker::pool() } else { Worker::Inline };
     let promises = Promises::open(&disk, &identity, setup.swap, rare_calls.clone())?;
     let identity_disk = disk.clone();
     let identity = Durable::new(identity, rare_calls.clone(), move |identity| identity.save(&identity_disk));
     let newest_apply_level = options.newest_apply_level;
-    let member = Member::new(setup.name, setup.joins_by_itself, newest_apply_level, identity);
+    let member = Member::new(setup.name, setup.joins_by_itself, newest_apply_level, identity, key);
     let member = Arc::new(member);
     if promises.swap.as_ref().is_some_and(|swap| swap.standing().phase.is_handing_back()) {
         member.hand_back();
@@ -134,6 +148,12 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
     let (state, applied) = loaded.unwrap_or_else(|| (State::new(), Default::default()));
     expect_apply_level(state.apply_level(), newest_apply_level)
         .map_err(|error| StartError::Recovery(io::Error::other(error)))?;
+    if stored_key.as_ref().is_some_and(|key| key.read().is_none()) && !is_unused {
+        tracing::warn!(
+            "everybody who reaches the port for other servers can read and change all data, until the ensemble has \
+             apply level {KEY_LEVEL}. That begins an hour after all servers run this version, unless zke.maxApplyLevel is set"
+        );
+    }
     let proposals = Arc::new(Proposals::new(origin));
     let replica = Arc::new(Replica::new(
         state,
@@ -244,18 +264,28 @@ pub(crate) async fn open<R: AsyncRuntime, D: Disk>(setup: Setup<D>) -> Result<Me
             Box::pin(async move { if let Some(core) = core { core.is_confirmed(term).await } else { false } })
         })
     });
-    Ok(MemberParts { core, addresses, promises, history, snapshots, sole_member, volume_watch, is_full })
+    Ok(MemberParts {
+        core,
+        addresses,
+        promises,
+        stored_key,
+        history,
+        snapshots,
+        sole_member,
+        volume_watch,
+        is_full,
+    })
 }
 
 /// Finishes the interrupted work of an earlier process on this disk, and begins the next incarnation of its member.
 fn open_disk<D: Disk>(
+    mut identity: Identity,
     disk: &D,
     log_disk: &D,
     segment_bytes: u64,
     fresh_member_id: u64,
     joins_by_itself: bool,
 ) -> Result<(Identity, SnapshotStore<D>), StartError> {
-    let mut identity = Identity::load_or_create(disk, || fresh_member_id)?;
     identity.expect_agreement()?;
     if identity.state == DiskState::Renewing {
         tracing::warn!(member = %identity.member, "renaming the files of a former member to set-aside-*");
@@ -379,6 +409,7 @@ mod tests {
             name: "server.1".to_owned(),
             joins_by_itself: true,
             fresh_member_id: 1,
+            fresh_key: None,
             options: Options::default(),
             drivers: Drivers::Inline(Arc::new(|flush: Flush| flush())),
             transport: Arc::new(NoNetwork),

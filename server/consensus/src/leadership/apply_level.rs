@@ -6,8 +6,8 @@
 //! refused. If it finds the level in its log or in a snapshot, it stops before it applies the entry: see
 //! [`zke_tree::expect_apply_level`].
 //!
-//! Under an operator, the level of an ensemble that has served is raised only on request, so that an update can be reverted
-//! until then. Without an operator, a setting can hold the level.
+//! An ensemble that has served keeps its level for some time, so that an update can be reverted: under an operator until a
+//! request, and otherwise until all members have supported the next level for a delay. A setting can hold the level.
 
 use std::collections::BTreeMap;
 
@@ -18,24 +18,37 @@ use zke_tree::{Command, MemberId};
 use super::Leadership;
 use crate::options::Configured;
 
-/// The highest level that all members support. `None` if one of them has not reported its own yet.
-fn common_level(members: impl Iterator<Item = MemberId>, said: &BTreeMap<MemberId, u32>) -> Option<u32> {
-    members.map(|member| said.get(&member).copied()).min().flatten()
+/// The highest level that each member supports, and since when it has reported that level, in milliseconds.
+#[derive(Default)]
+pub(super) struct Reports(BTreeMap<MemberId, (u32, u64)>);
+
+impl Reports {
+    pub fn report(&mut self, member: MemberId, level: u32, now_ms: u64) {
+        if self.0.get(&member).is_none_or(|(before, _)| *before != level) {
+            self.0.insert(member, (level, now_ms));
+        }
+    }
+
+    /// The highest level that all members support. `None` if one of them has reported its own for less than `delay_ms`.
+    fn common(&self, members: impl Iterator<Item = MemberId>, delay_ms: u64, now_ms: u64) -> Option<u32> {
+        let settled = |member| self.0.get(&member).filter(|(_, since_ms)| now_ms >= since_ms + delay_ms);
+        members.map(|member| settled(member).map(|(level, _)| *level)).min().flatten()
+    }
 }
 
 impl<R: AsyncRuntime> Leadership<R> {
     /// Raises the apply level if possible. Called when a member connects to the leader of `term`, and also regularly,
     /// so a lost proposal does no harm.
     pub(super) fn raise_apply_level(&self, term: u64) {
-        if !matches!(self.core.options.configured, Configured::ByOperator)
-            || !self.core.replica.summary().has_served
-        {
-            self.raise_apply_level_to(term, self.core.options.apply_level_max.unwrap_or(u32::MAX));
+        let (options, has_served) = (&self.core.options, self.core.replica.summary().has_served);
+        if !matches!(options.configured, Configured::ByOperator) || !has_served {
+            let delay_ms = if has_served { options.apply_level_delay_ms } else { 0 };
+            self.raise_apply_level_to(term, options.apply_level_max.unwrap_or(u32::MAX), delay_ms);
         }
     }
 
     /// Raises the level to `highest` at most. Only one attempt runs at a time.
-    pub(crate) fn raise_apply_level_to(&self, term: u64, highest: u32) {
+    pub(crate) fn raise_apply_level_to(&self, term: u64, highest: u32, delay_ms: u64) {
         let current = self.core.replica.summary().apply_level;
         let highest = highest.min(self.core.options.newest_apply_level);
         if highest <= current {
@@ -44,12 +57,18 @@ impl<R: AsyncRuntime> Leadership<R> {
         let outstanding = self.core.proposals.outstanding();
         let metrics = self.core.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.nodes().map(|(id, _)| MemberId(*id));
+        let members = || metrics.membership_config.nodes().map(|(id, _)| MemberId(*id));
         self.in_term(term, |state| {
             if state.level_proposal.is_some_and(|sequence| outstanding.contains(&sequence)) {
                 return;
             }
-            let common = common_level(members, &state.apply_levels).unwrap_or(current);
+            // A member that has stopped since its report may be returning to the previous version.
+            let is_linked = |member: &MemberId| state.links.keys().any(|origin| origin.member == *member);
+            if delay_ms > 0 && !members().all(|member| is_linked(&member)) {
+                return;
+            }
+            let common =
+                state.apply_levels.common(members(), delay_ms, self.core.clock.boot_ms()).unwrap_or(current);
             // Levels are raised one by one, because each changes what the next entry does. Other members may report any
             // number.
             let last = common.min(highest);
@@ -76,8 +95,8 @@ mod tests {
     #[test]
     fn the_common_level_is_the_lowest_of_all_members() {
         let common = |levels: [(u64, u32); 3]| {
-            let said = levels.map(|(id, level)| (MemberId(id), level)).into();
-            common_level([1, 2, 3].into_iter().map(MemberId), &said)
+            let said = Reports(levels.map(|(id, level)| (MemberId(id), (level, 0))).into());
+            said.common([1, 2, 3].into_iter().map(MemberId), 0, 0)
         };
         assert_eq!(common([(1, 3), (2, 4), (3, 3)]), Some(3));
         assert_eq!(common([(1, 3), (2, 1), (3, 3)]), Some(1));

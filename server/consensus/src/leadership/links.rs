@@ -29,6 +29,24 @@ const QUORUM_PAUSE: Duration = Duration::from_millis(50);
 const ADMISSION_POLL: Duration = Duration::from_millis(2);
 const ADMISSION_WAIT: Duration = Duration::from_millis(500);
 
+/// Removes a link from the term's state when it is dropped. The member detects the end of the link only after all its senders
+/// are dropped.
+struct ListedLink<R: AsyncRuntime> {
+    leadership: Arc<Leadership<R>>,
+    outgoing: mpsc::Sender<Bytes>,
+}
+
+impl<R: AsyncRuntime> Drop for ListedLink<R> {
+    fn drop(&mut self) {
+        if let Some(state) = self.leadership.state.lock().as_mut() {
+            state.links.retain(|_, links| {
+                links.retain(|link| !link.same_channel(&self.outgoing));
+                !links.is_empty()
+            });
+        }
+    }
+}
+
 impl<R: AsyncRuntime> Leadership<R> {
     /// Serves the leader's end of a member's link.
     pub(crate) async fn serve_link(
@@ -37,16 +55,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         newest_apply_level: u32,
         stream: FrameStream,
     ) -> io::Result<()> {
-        let outgoing = stream.outgoing.clone();
-        let ended = self.clone().answer_link(origin, newest_apply_level, stream).await;
-        if let Some(state) = self.state.lock().as_mut() {
-            // The member detects the end of the link only after all its senders are dropped.
-            state.links.retain(|_, links| {
-                links.retain(|link| !link.same_channel(&outgoing));
-                !links.is_empty()
-            });
-        }
-        ended
+        let _listed = ListedLink { leadership: self.clone(), outgoing: stream.outgoing.clone() };
+        self.answer_link(origin, newest_apply_level, stream).await
     }
 
     async fn answer_link(
@@ -62,7 +72,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let mark = self.core.replica.summary().mark(origin);
         let next_sequence = self.in_term(term, |state| {
             state.links.entry(origin).or_default().push(stream.outgoing.clone());
-            state.apply_levels.insert(origin.member, newest_apply_level);
+            state.apply_levels.report(origin.member, newest_apply_level, self.core.clock.boot_ms());
             state.sequencer.resume_at(origin, mark)
         });
         let Some(next_sequence) = next_sequence else { return Ok(()) };

@@ -28,7 +28,7 @@ pub(crate) struct Lists(BTreeMap<ServerId, (Vec<Server>, u64)>);
 impl Lists {
     /// Ignores a list that lacks its sender, which has the name `from`.
     pub(crate) fn record(&mut self, from: &str, lines: &str, now_ms: u64) {
-        let list: Vec<Server> = lines.lines().take(SERVERS_MAX).flat_map(Server::parse_line).collect();
+        let list: Vec<Server> = parse(lines).collect();
         self.expire(now_ms);
         if let Some(id) = list.iter().find(|server| PeerNode::of(server).name == from).map(|own| own.id)
             && (self.0.len() < SERVERS_MAX || self.0.contains_key(&id))
@@ -63,6 +63,18 @@ impl Lists {
     }
 }
 
+fn parse(lines: &str) -> impl Iterator<Item = Server> {
+    lines.lines().take(SERVERS_MAX).flat_map(Server::parse_line)
+}
+
+/// Returns the address that the server `from` has announced for itself, if it is the name of that pod under the headless
+/// Service. The `own` list begins with pod 0.
+pub(crate) fn sender(own: &[Server], from: &str, lines: &str) -> Option<PeerNode> {
+    let sender = parse(lines).find(|server| PeerNode::of(server).name == from)?;
+    let host = own.first()?.peer.host.as_str().replacen("-0.", &format!("-{}.", sender.id), 1);
+    (sender.id.0 < SERVERS_MAX as u64 && sender.peer.host.as_str() == host).then(|| PeerNode::of(&sender))
+}
+
 fn voters(servers: &[Server]) -> BTreeSet<ServerId> {
     servers.iter().filter(|server| server.role == Role::Participant).map(|server| server.id).collect()
 }
@@ -89,6 +101,23 @@ mod tests {
 
     fn line(id: usize, votes: bool) -> String {
         format!("server.{id}=zk-{id}:2888:3888:{}\n", if votes { "participant" } else { "observer" })
+    }
+
+    #[test]
+    fn an_announcement_is_checked_only_at_the_name_of_its_pod() {
+        let own = [Server::parse_line("server.0=zk-0.zk-headless.ns:2888:3888").unwrap()];
+        let is_asked = |(id, host): (u64, &str)| {
+            sender(&own, &format!("server.{id}"), &format!("server.{id}={host}:2888:3888")).is_some()
+        };
+        assert!(is_asked((3, "zk-3.zk-headless.ns")));
+        for other in [
+            (3, "zk-3.zk-headless.other"),
+            (3, "10.0.0.3"),
+            (3, "zk-2.zk-headless.ns"),
+            (99, "zk-99.zk-headless.ns"),
+        ] {
+            assert!(!is_asked(other), "{other:?}");
+        }
     }
 
     /// Each character is a server. It is a voter or an observer, and announces a number of voters unless it is `-`.

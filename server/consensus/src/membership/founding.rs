@@ -74,6 +74,11 @@ pub(crate) enum FoundingRequest {
 }
 
 impl FoundingRequest {
+    /// Whether the request does more than ask about the disk.
+    pub fn has_effect(&self) -> bool {
+        !matches!(self, FoundingRequest::Status | FoundingRequest::Swap)
+    }
+
     pub fn is_about_swap(&self) -> bool {
         matches!(self, FoundingRequest::Swap | FoundingRequest::HandBack)
     }

@@ -10,6 +10,7 @@ use zke_storage::Identity;
 use zke_tree::{EnsembleId, MemberId};
 
 use crate::transport::addresses::Addresses;
+use crate::transport::key::Trust;
 use crate::transport::peer::Hello;
 use crate::types::PeerNode;
 use crate::types::codec::{DecodeError, Decoded, Decoder, put_blob, put_ensemble};
@@ -39,10 +40,7 @@ impl ProbeAnswer {
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<ProbeAnswer, DecodeError> {
-        let mut decoder = Decoder::new(bytes, "probe answer");
-        let answer = ProbeAnswer::read(&mut decoder)?;
-        decoder.end()?;
-        Ok(answer)
+        Trust::decode(bytes).map(|(disk, _)| disk)
     }
 
     pub(crate) fn read(decoder: &mut Decoder) -> Decoded<ProbeAnswer> {

@@ -5,7 +5,6 @@
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
 use zke_net::causes::chain;
@@ -22,7 +21,6 @@ use crate::membership::swap::standing::{Phase, SwapAnswer};
 use crate::options::{Configured, Options};
 use crate::runtime::durable::Durable;
 use crate::runtime::worker::Worker;
-use crate::transport::peer::Hello;
 use crate::types::PeerNode;
 
 /// The record of what this disk has promised and agreed to.
@@ -108,17 +106,6 @@ impl Promises {
             disk.ensemble.get_or_insert(UNKNOWN_ENSEMBLE);
         }
         Ok(Answer { disk, participants: participants(&core.options), in_your_place, record, swap })
-    }
-
-    /// Answers a question from another server. Its hello was accepted before.
-    pub(crate) async fn answer_question<R: AsyncRuntime>(
-        &self,
-        core: &Core<R>,
-        request: Bytes,
-        hello: &Hello,
-    ) -> io::Result<Answer> {
-        let question = FoundingRequest::decode(request).map_err(io::Error::other)?;
-        self.answer(core, question, &hello.from_name).await.map_err(io::Error::other)
     }
 
     async fn about<R: AsyncRuntime>(

@@ -280,6 +280,7 @@ mod tests {
             from_name: "server.1".to_owned(),
             from_incarnation: 1,
             newest_apply_level: 1,
+            key: None,
             to: Some(MemberId(2)),
         }
     }

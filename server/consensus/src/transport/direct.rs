@@ -199,6 +199,7 @@ mod tests {
             from_incarnation: 4,
             newest_apply_level: 7,
             to: Some(MemberId(2)),
+            key: None,
         }
     }
 

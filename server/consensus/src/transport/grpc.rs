@@ -38,9 +38,9 @@ pub(crate) const FRAME_BYTES_MAX: usize = 4 * zke_wire::FrameDecoder::REQUEST_LE
 /// The authentication between members.
 #[derive(Clone)]
 pub enum Security {
-    /// No authentication: for members on loopback, or if the configuration explicitly asks for it.
+    /// No encryption: for members on loopback, or if the configuration explicitly asks for it.
     Plain,
-    /// No authentication, but callers with a public address are refused.
+    /// No encryption, and callers with a public address are refused.
     PrivateNetworks,
     Tls(Arc<Credentials>),
     /// Certificates that the user created for the servers of the file.
@@ -72,6 +72,7 @@ fn from_status(status: Status) -> io::Error {
     match status.code() {
         Code::FailedPrecondition => Refusal::Retired.into(),
         Code::DataLoss => Refusal::HistoryConflict.into(),
+        Code::InvalidArgument => io::Error::new(io::ErrorKind::Unsupported, describe(&status)),
         Code::PermissionDenied => io::Error::new(io::ErrorKind::PermissionDenied, describe(&status)),
         _ => io::Error::other(describe(&status)),
     }

@@ -16,6 +16,7 @@ use zke_storage::StorageError;
 use zke_tree::{ApplyLevelTooNew, EnsembleId, MemberId, Origin};
 
 use crate::transport::grpc::Location;
+use crate::transport::key::Key;
 use crate::types::PeerNode;
 use crate::types::codec::{DecodeError, Decoder, put_blob, put_ensemble};
 
@@ -59,6 +60,8 @@ pub struct Hello {
     pub newest_apply_level: u32,
     /// The member that must receive the stream. `None` only in a probe.
     pub to: Option<MemberId>,
+    /// The sender's key. `None` with mutual TLS.
+    pub key: Option<Key>,
 }
 
 impl Hello {
@@ -78,6 +81,7 @@ impl Hello {
         out.put_u64(self.from_incarnation);
         out.put_u64(self.to.map_or(0, |id| id.0));
         out.put_u32(self.newest_apply_level);
+        self.key.iter().for_each(|key| out.put_slice(&key.0));
         out.freeze()
     }
 
@@ -98,6 +102,7 @@ impl Hello {
             from_incarnation: decoder.u64()?,
             to: Some(MemberId(decoder.u64()?)).filter(|id| id.0 != 0),
             newest_apply_level: decoder.u32()?,
+            key: if decoder.is_at_end() { None } else { Some(Key(decoder.array()?)) },
         };
         decoder.end()?;
         let complete = hello.from.0 != 0
@@ -109,6 +114,11 @@ impl Hello {
 /// The reason why a stream from another member was closed at once.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
+    #[error(
+        "no server that the receiver lists and reaches has the caller's key: list the servers of the ensemble in the \
+         receiver's file, and check that it can connect to them"
+    )]
+    Stranger,
     #[error("the caller belongs to another ensemble")]
     WrongEnsemble,
     #[error("the caller expects a member id that this disk does not have")]
@@ -245,11 +255,13 @@ mod tests {
             from_incarnation: 4,
             newest_apply_level: 7,
             to: Some(MemberId(2)),
+            key: Some(Key([171; 32])),
         };
+        assert!(!format!("{hello:?}").contains("171"));
         assert_eq!(Hello::decode(hello.encode()).expect("own encoding"), hello);
         assert!(Hello::decode(Hello { ensemble: None, ..hello.clone() }.encode()).is_err());
         assert!(Hello::decode(Hello { to: None, ..hello.clone() }.encode()).is_err());
-        let probe = Hello { kind: StreamKind::Probe, ensemble: None, to: None, ..hello };
+        let probe = Hello { kind: StreamKind::Probe, ensemble: None, to: None, key: None, ..hello };
         assert_eq!(Hello::decode(probe.encode()).expect("own encoding"), probe);
         assert!(Hello::decode(Bytes::from_static(b"\x02")).is_err());
     }
@@ -260,7 +272,16 @@ mod tests {
             let (from_name, ensemble) = ("prod-0".to_owned(), Some(EnsembleId([7; 16])));
             let to = Some(MemberId(2));
             let (from, from_incarnation, newest_apply_level) = (MemberId(1), 4, 1);
-            let hello = Hello { kind, ensemble, from, from_name, from_incarnation, newest_apply_level, to };
+            let hello = Hello {
+                kind,
+                ensemble,
+                from,
+                from_name,
+                from_incarnation,
+                newest_apply_level,
+                to,
+                key: None,
+            };
             let mut bytes = BytesMut::from(&hello.encode()[..]);
             bytes[0] = 1;
             Hello::decode(bytes.freeze())

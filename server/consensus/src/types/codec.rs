@@ -69,10 +69,15 @@ impl Decoder {
         self.bytes.try_get_i64().map_err(|_| self.wrong())
     }
 
+    pub fn array<const N: usize>(&mut self) -> Decoded<[u8; N]> {
+        let mut bytes = [0; N];
+        self.bytes.try_copy_to_slice(&mut bytes).map_err(|_| self.wrong())?;
+        Ok(bytes)
+    }
+
     /// Reads what [`put_ensemble`] has written.
     pub fn ensemble(&mut self) -> Decoded<Option<EnsembleId>> {
-        let mut id = [0; 16];
-        self.bytes.try_copy_to_slice(&mut id).map_err(|_| self.wrong())?;
+        let id = self.array()?;
         Ok((id != [0; 16]).then_some(EnsembleId(id)))
     }
 

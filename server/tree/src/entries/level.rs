@@ -15,6 +15,7 @@
 //! | 6 | a subtree can be restored from a backup; snapshots contain the progress of these restores |
 //! | 7 | the writes of ClickHouse Keeper: checkNotExists, createIfNotExists and removeRecursive |
 //! | 8 | an ensemble can follow a live ZooKeeper and take over; snapshots contain the state of that move |
+//! | 9 | members without mutual TLS require the key of their ensemble; no command changes |
 
 /// The level of a new ensemble, until all its members have reported that they support a higher one.
 pub const OLDEST_APPLY_LEVEL: u32 = 1;
@@ -26,7 +27,7 @@ pub(crate) const AGE_LEVEL: u32 = 2;
 pub(crate) const IDENTITIES_LEVEL: u32 = 2;
 
 /// The highest level that this program supports.
-pub(crate) const NEWEST_APPLY_LEVEL: u32 = 8;
+pub(crate) const NEWEST_APPLY_LEVEL: u32 = 9;
 
 /// The first level that refuses requests whose cost to apply could be out of proportion to their size.
 pub(crate) const BOUNDED_APPLY_LEVEL: u32 = 2;
@@ -45,6 +46,9 @@ pub const KEEPER_LEVEL: u32 = 7;
 
 /// The first level at which an ensemble can follow ZooKeeper.
 pub const FOLLOW_LEVEL: u32 = 8;
+
+/// The first level at which every member has a key, so that a caller without one can be refused.
+pub const KEY_LEVEL: u32 = 9;
 
 /// The level from which access control lists can contain this scheme.
 pub(crate) fn scheme_level(scheme: &str) -> u32 {

@@ -350,6 +350,7 @@ fn hello(kind: StreamKind, from: MemberId, to: MemberId) -> Hello {
         from_incarnation: 9,
         newest_apply_level: u32::MAX,
         to: Some(to),
+        key: None,
     }
 }
 

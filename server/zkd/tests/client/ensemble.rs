@@ -25,6 +25,7 @@ pub async fn standalone(config: &Config, hub: Arc<Hub>) -> MemberHandle {
         name: "server.1".to_owned(),
         joins_by_itself: false,
         fresh_member_id: 1,
+        fresh_key: None,
         options: Options {
             session_timeout_ms_min,
             container_check_interval_ms: u64::try_from(config.container_check_interval_ms).unwrap(),

@@ -47,7 +47,7 @@ fn a_server_is_ready_without_a_quorum_and_survives_sighup() {
 }
 
 #[test]
-fn the_apply_level_stays_until_its_setting_is_removed() {
+fn the_apply_level_of_an_existing_server_rises_at_once_only_on_request() {
     let dir = TempDir::new().unwrap();
     let (mut server, metric) = with_metrics(&dir, "zke.maxApplyLevel=5");
     // A leader proposes the levels before it serves, so this write follows them.
@@ -63,6 +63,12 @@ fn the_apply_level_stays_until_its_setting_is_removed() {
     server.shut_down().unwrap();
 
     server.edit(|text| text.replace("zke.maxApplyLevel=5", "")).unwrap();
+    server.start().unwrap();
+    Raw::connect(server.address).0.call(raw::create("/later", "", 0)).unwrap();
+    assert_eq!(metric("zkd_apply_level"), 5);
+    server.shut_down().unwrap();
+
+    server.edit(|text| text + "zke.maxApplyLevel=99\n").unwrap();
     server.start().unwrap();
     wait_until("the level rises", LIMIT, || metric("zkd_apply_level") == metric("zkd_newest_apply_level"))
         .unwrap();

@@ -28,6 +28,7 @@ pub fn probe() -> Hello {
         from_incarnation: 1,
         newest_apply_level: 1,
         to: None,
+        key: None,
     }
 }
 

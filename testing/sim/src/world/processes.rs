@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use zke_consensus::runtime::clock::RuntimeClock;
-use zke_consensus::{AsyncRuntime, Drivers, InitialServer, Memory, Options, Setup, StartError, Swap};
+use zke_consensus::{
+    AsyncRuntime, Configured, Drivers, InitialServer, Key, Memory, Options, Setup, StartError, Swap,
+};
 use zke_front::admission::account::Accounts;
 use zke_front::clients::Clients;
 use zke_front::hub::Hub;
@@ -15,7 +17,7 @@ use zke_front::telemetry::stats::Stats;
 use zke_net::causes::chain;
 use zke_sim_runtime::SimRuntime;
 use zke_storage::{Disk, SimDisk};
-use zke_tree::EnsembleId;
+use zke_tree::{EnsembleId, KEY_LEVEL};
 
 use super::{End, Machine, Member, NOTE_INTERVAL, PATIENCE, Process, World, address};
 use crate::entrance;
@@ -226,6 +228,9 @@ impl World {
             has_installed_snapshot: false.into(),
         });
         let (fresh_member_id, options) = (self.fresh_member_id(), &self.inner.options);
+        // Without a list of servers, the members stand for those of the operator, which have certificates.
+        let has_key =
+            matches!(options.configured, Configured::ByClients { .. }) && newest_apply_level >= KEY_LEVEL;
         let setup = Setup {
             log_disk: disk.clone(),
             disk,
@@ -233,6 +238,7 @@ impl World {
             name: address(member).name,
             joins_by_itself: true,
             fresh_member_id,
+            fresh_key: has_key.then(|| Key(std::array::from_fn(|at| fresh_member_id.to_le_bytes()[at % 8]))),
             options: Options {
                 newest_apply_level,
                 replays_at_start: of_clients.read_only_mode,

@@ -64,6 +64,7 @@ fn a_member_is_still_notified_after_its_abandoned_link_has_ended() {
             from_incarnation: identity.incarnation,
             newest_apply_level: newest_apply_level(),
             to: Some(world.member(leader).status().identity.member),
+            key: None,
         };
         let (near, far) = FrameStream::pair();
         let Ok(serving) = world.member(leader).accept(hello, None, far).await else {

@@ -9,7 +9,7 @@ use zke_consensus::Options;
 use zke_sim::commands::{begin, create};
 use zke_sim::random::{Crowd, judged};
 use zke_sim::world::{End, listing};
-use zke_sim::{World, world};
+use zke_sim::{World, stranger, world};
 
 use crate::first_start::start;
 use crate::random::seeds;
@@ -38,6 +38,14 @@ async fn empty_in_turn(world: &World, mut random: StdRng) {
         while !world.serves(member) {
             world.sleep(POLL).await;
         }
+    }
+}
+
+/// Lets a stranger call one member after the other. Never returns.
+async fn intrude(world: &World) {
+    for member in (0..world.machines()).cycle() {
+        world.sleep(POLL * 25).await;
+        stranger::impersonate(world, member).await;
     }
 }
 
@@ -107,6 +115,7 @@ async fn repair_under_faults(world: &World, mut random: StdRng) {
         biased;
         _control = async { empty_in_turn(world, disks).await; world.process_control().await } => {}
         () = disturb(world, faults) => {}
+        () = intrude(world) => {}
     }
     world.heal();
     world.wait_all_serving(DEADLINE).await;

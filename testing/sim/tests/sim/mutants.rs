@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 51] = [
+const FINDS: [Find; 56] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -148,14 +148,23 @@ const FINDS: [Find; 51] = [
     find("short-log-counted", "DUR", 7).within(Scenario::Swap),
     find("weights-ignored", "DUR", 1).within(Scenario::Swap),
     find("fence-trusted", "LIVE", 18).within(Scenario::Swap),
+    find_by_script("any-key-accepted", "KEY", "strangers::a_stranger_is_refused_from_the_first_start_on"),
+    find_by_script("blank-trusts-all", "KEY", "strangers::a_stranger_is_refused_from_the_first_start_on"),
+    find_by_script(
+        "any-question-answered",
+        "KEY",
+        "strangers::a_stranger_is_refused_from_the_first_start_on",
+    ),
+    find_by_script("tolerated-for-ever", "KEY", "strangers::an_update_locks_a_stranger_out_after_the_delay"),
+    find_by_script("key-not-stored", "KEY", "strangers::a_restarted_member_is_recognised_without_a_call"),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the
 /// simulation. START: a member does not start on its disk. TTL: a node is deleted early or never.
 /// ASSERTION: an assertion of a member failed. COST: a request causes more work than its size
 /// allows. MODEL: a member differs from the model of a scenario. QUIET: a client is disturbed without need. TOLD: a session
-/// expires while its client is connected.
-const ORACLES: [&str; 15] = [
+/// expires while its client is connected. KEY: a stranger is taken for a member, or the reverse.
+const ORACLES: [&str; 16] = [
     "LIN",
     "SEQ",
     "ZX",
@@ -171,6 +180,7 @@ const ORACLES: [&str; 15] = [
     "MODEL",
     "QUIET",
     "TOLD",
+    "KEY",
 ];
 /// The CPU time of one run, in seconds. A run takes a few seconds, and detects hangs in virtual time itself. This limit is
 /// for runs in which virtual time does not advance.

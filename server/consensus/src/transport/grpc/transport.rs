@@ -201,6 +201,23 @@ impl GrpcTransport {
         result
     }
 
+    /// Like [`open_at`](Self::open_at), and repeats a hello that the other member cannot decode without its key.
+    // For 0.6.0: it refuses a hello with a key.
+    async fn open_at_any_release(
+        &self,
+        to: &PeerNode,
+        socket: SocketAddr,
+        hello: &Hello,
+        turn: &Semaphore,
+    ) -> io::Result<Answer<FrameStream>> {
+        match self.open_at(to, socket, hello, turn).await {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported && hello.key.is_some() => {
+                self.open_at(to, socket, &Hello { key: None, ..hello.clone() }, turn).await
+            }
+            opened => opened,
+        }
+    }
+
     /// Opens a stream at one IP address. The attempts for one stream share `turn`.
     async fn open_at(
         &self,
@@ -226,7 +243,10 @@ impl GrpcTransport {
         let FrameStream { outgoing: received, incoming: sending } = far;
         let (frames, sent) = abortable(ReceiverStream::new(sending).map(|data| Frame { data }));
         let mut request = Request::new(frames);
-        request.metadata_mut().insert_bin(HELLO, MetadataValue::from_bytes(&hello.encode()));
+        let mut encoded = MetadataValue::from_bytes(&hello.encode());
+        // This keeps the key out of the traces of HTTP/2.
+        encoded.set_sensitive(true);
+        request.metadata_mut().insert_bin(HELLO, encoded);
         if let Some(location) = &self.location {
             location.add_to_call(request.metadata_mut(), kept.source);
         }
@@ -270,7 +290,8 @@ impl GrpcTransport {
 
 /// Whether the other member has accepted or refused a call, which shows that the connection works.
 fn is_answer<T>(result: &io::Result<T>) -> bool {
-    result.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::PermissionDenied)
+    let is_refusal = |kind| matches!(kind, io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported);
+    result.as_ref().err().is_none_or(|error| is_refusal(error.kind()))
 }
 
 /// Completes when an outgoing stream that was opened with these files must be closed. The certificate of the other
@@ -317,7 +338,7 @@ impl Transport for SharedTransport {
         Box::pin(async move {
             let turn = Semaphore::new(1);
             // The box keeps the handshakes' large state off the stack.
-            let attempt = |socket| Box::pin(transport.open_at(&to, socket, &hello, &turn));
+            let attempt = |socket| Box::pin(transport.open_at_any_release(&to, socket, &hello, &turn));
             transport.resolver.reach(&to.address, attempt).await
         })
     }

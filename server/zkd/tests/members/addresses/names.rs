@@ -1,6 +1,7 @@
 //! Members whose host name resolves to an outdated address. Only Linux has all of 127.0.0.0/8 on loopback.
 #![cfg(target_os = "linux")]
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,11 +13,12 @@ use tonic::Request;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 use tonic_prost::ProstCodec;
-use zke_consensus::PeerNode;
 use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
 use zke_consensus::transport::peer::{Hello, StreamKind, Transport as _};
+use zke_consensus::{Key, PeerNode};
+use zke_kit::wait::wait_until;
 use zke_net::dial::channel_on;
-use zke_storage::{Identity, RealDisk};
+use zke_storage::{Identity, RealDisk, founding};
 use zke_tree::EnsembleId;
 
 use crate::ensemble::Members;
@@ -26,14 +28,18 @@ use crate::members::streams::probe;
 /// A leader tries to reach an absent member four times within this time.
 const WATCHED: Duration = Duration::from_millis(400);
 
-/// Starts three members with the host name `localhost`. Returns them and the identities of their disks.
-fn start() -> (Members, Vec<Identity>) {
+/// Starts three members with the host name `localhost`. Returns them and the identities and keys of their disks.
+fn start() -> (Members, Vec<(Identity, Key)>) {
     let mut members = Members::configure(3, "");
     members.iter().for_each(|server| server.edit(|text| text.replace("=127.0.0.1:", "=localhost:")).unwrap());
     members.start_all().unwrap();
+    let keys = || members.iter().map(|server| std::fs::read(server.data().join("members-key")).unwrap());
+    wait_until("all have stored the leader's key", LIMIT, || keys().collect::<BTreeSet<_>>().len() == 1)
+        .unwrap();
     members.iter_mut().for_each(|server| server.kill().unwrap());
     let disks = members.iter().map(|server| RealDisk::open(server.data()).unwrap());
-    let identities = disks.map(|disk| Identity::load(&disk).unwrap().unwrap()).collect();
+    let key = |disk: &RealDisk| Key(founding::KEY.load(disk).unwrap().unwrap().try_into().unwrap());
+    let identities = disks.map(|disk| (Identity::load(&disk).unwrap().unwrap(), key(&disk))).collect();
     members.start_all().unwrap();
     (members, identities)
 }
@@ -46,15 +52,16 @@ fn named(members: &Members, member: usize) -> PeerNode {
     PeerNode { address: format!("localhost:{}", socket(members, member).port()), ..members.peer(member) }
 }
 
-fn hello(kind: StreamKind, disks: &[Identity], from: usize, to: usize) -> Hello {
+fn hello(kind: StreamKind, disks: &[(Identity, Key)], from: usize, to: usize) -> Hello {
     Hello {
         kind,
-        ensemble: disks[from].ensemble,
-        from: disks[from].member,
+        ensemble: disks[from].0.ensemble,
+        from: disks[from].0.member,
         from_name: format!("server.{}", from + 1),
-        from_incarnation: disks[from].incarnation,
+        from_incarnation: disks[from].0.incarnation,
         newest_apply_level: u32::MAX,
-        to: Some(disks[to].member),
+        to: Some(disks[to].0.member),
+        key: Some(disks[from].1),
     }
 }
 
@@ -84,15 +91,21 @@ async fn an_address_is_learned_only_from_an_accepted_direct_caller_with_the_memb
     let (to, address) = (socket(&members, leader), named(&members, moved).address);
     let own = hello(StreamKind::Survey, &disks, moved, leader);
     let foreign = Hello { ensemble: Some(EnsembleId([9; 16])), ..own.clone() };
+    let stranger = Hello { key: Some(Key([1; 32])), ..own.clone() };
     for (case, hello, address, before_proxy) in [
         ("another host", &own, &*format!("copy:{port}"), None),
         ("another port", &own, "localhost:1", None),
         ("another member", &hello(StreamKind::Survey, &disks, other, leader), &address, None),
         ("another ensemble", &foreign, &address, None),
+        ("another key", &stranger, &address, None),
         ("a probe", &Hello { from_name: own.from_name.clone(), ..probe() }, &address, None),
         ("a proxy", &own, &address, Some("127.0.0.2:1")),
     ] {
-        assert_eq!(call(to, hello, address, before_proxy).await, *hello != foreign, "{case}");
+        assert_eq!(
+            call(to, hello, address, before_proxy).await,
+            ![&foreign, &stranger].contains(&hello),
+            "{case}"
+        );
         assert!(timeout(WATCHED, listener.accept()).await.is_err(), "learned from {case}");
     }
     // The leader may have changed meanwhile.

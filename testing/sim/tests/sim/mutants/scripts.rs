@@ -3,6 +3,7 @@
 
 mod old_disks;
 mod stalls;
+mod strangers;
 mod syncs;
 
 use std::sync::Arc;
