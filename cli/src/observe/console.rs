@@ -1,4 +1,4 @@
-//! `console`: forwards a local port to the HTTP port of a member, and opens the browser.
+//! `console`: forwards a local port to the console of a member, and opens the browser.
 
 mod login_link;
 
@@ -12,6 +12,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::io::{self, AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
+use zke_admin::insight::CONSOLE_PORT;
 
 use self::login_link::LoginLink;
 use crate::common_args::EnsembleName;
@@ -30,7 +31,7 @@ pub struct Console {
     /// The member whose console to open [default: the leader]
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
-    /// The local port [default: a free one]. Outside Kubernetes: the member's admin.serverPort [default: 8080]
+    /// The local port [default: a free one]. Outside Kubernetes: the console's port [default: as the member reports it]
     #[arg(long)]
     port: Option<u16>,
     /// Only print the address
@@ -44,10 +45,13 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
     members.retain(|(member, _)| !member.is_zookeeper_pod());
     let best =
         members.iter().max_by_key(|(member, summary)| (member.has_socket(), leads(summary), summary.serving));
-    let (member, _) =
+    let (member, summary) =
         best.ok_or_else(|| Exit::NotFound.because("no zkd answers, or none with this name: see zke status"))?;
+    // For 0.6.0: its console is on the HTTP port.
+    let usual = if summary.version.contains("0.6.") { HTTP_PORT } else { CONSOLE_PORT };
+    let console_port = summary.console_port.unwrap_or(usual);
     let Route::Pod(cluster, _) = &member.route else {
-        let port = asked.port.unwrap_or(HTTP_PORT);
+        let port = asked.port.unwrap_or(console_port);
         let host = member.name.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
         if member.has_socket() || host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         {
@@ -73,7 +77,7 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
     // Each connection is forwarded separately, so the address still works after the pod has restarted.
     let accepted = stream::poll_fn(|context| listener.poll_accept(context).map(Result::ok));
     let forward = accepted.for_each_concurrent(CONNECTIONS_MAX, async |(browser, _)| {
-        match cluster.forward(&member.name, HTTP_PORT).await {
+        match cluster.forward(&member.name, console_port).await {
             // A browser may close its connection at any time.
             Ok(pod) => drop(carry(browser, pod, link.as_ref()).await),
             Err(error) => {

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use zke_admin::follow::{self, FollowAnswer, FollowRequest};
-use zke_admin::insight::{HTTP_HEADER, HTTP_PREFIX, InsightQuery, Summary};
+use zke_admin::insight::{CONSOLE_PORT, HTTP_HEADER, HTTP_PREFIX, InsightQuery, PORT_HEADER, Summary};
 use zke_admin::v1::admin_client::AdminClient;
 use zke_admin::v1::{FollowMessage, InspectRequest};
 use zke_net::local_socket;
@@ -65,7 +65,9 @@ impl Member {
 
     pub(super) async fn ask<T: DeserializeOwned>(&self, question: InsightQuery) -> Result<T> {
         let answer = match &self.route {
-            Route::Pod(cluster, _) => self.fetch(cluster, &format!("{HTTP_PREFIX}{question}")).await?,
+            Route::Pod(cluster, _) => {
+                self.query(cluster, &format!("GET {HTTP_PREFIX}{question}"), "").await?
+            }
             Route::ZooKeeperPod(..) | Route::Host(_) => self.send_word(&question.to_string()).await?,
             Route::Socket(_) => {
                 let request = InspectRequest { question: question.to_string() };
@@ -81,7 +83,7 @@ impl Member {
         let json = serde_json::to_string(request)?;
         let answer = match &self.route {
             Route::Pod(cluster, _) => {
-                self.http(cluster, &format!("POST {}", follow::HTTP_PATH), &json).await?
+                self.query(cluster, &format!("POST {}", follow::HTTP_PATH), &json).await?
             }
             _ => self.admin(async |admin| admin.follow(FollowMessage { json }).await).await?.json,
         };
@@ -103,24 +105,32 @@ impl Member {
 
     /// Returns a page of the HTTP port. With HTTP/1.0, the body is the rest of the stream.
     pub async fn fetch(&self, cluster: &Cluster, path: &str) -> Result<String> {
-        self.http(cluster, &format!("GET {path}"), "").await
+        body_of(&self.http(cluster, HTTP_PORT, &format!("GET {path}"), "").await?)
     }
 
-    async fn http(&self, cluster: &Cluster, line: &str, body: &str) -> Result<String> {
+    /// Sends a request to the port of the console. If zkd does not answer there, its HTTP port tells the reason or the port.
+    /// A member of 0.6.0 answers the request there.
+    async fn query(&self, cluster: &Cluster, line: &str, body: &str) -> Result<String> {
+        let answer = self.http(cluster, CONSOLE_PORT, line, body).await?;
+        if matches!(answer.split(' ').nth(1), Some("200" | "409" | "503")) {
+            return body_of(&answer);
+        }
+        let answer = self.http(cluster, HTTP_PORT, line, body).await?;
+        let mut head = answer.lines().take_while(|line| !line.is_empty());
+        match head.find_map(|line| line.strip_prefix(PORT_HEADER)?.strip_prefix(": ")?.parse().ok()) {
+            Some(port) => body_of(&self.http(cluster, port, line, body).await?),
+            None => body_of(&answer),
+        }
+    }
+
+    /// Returns the whole answer, which is empty if nothing listens at the port.
+    async fn http(&self, cluster: &Cluster, port: u16, line: &str, body: &str) -> Result<String> {
         let request = format!(
             "{line} HTTP/1.0\r\nHost: localhost\r\n{HTTP_HEADER}: 1\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        let stream = cluster.forward(&self.name, HTTP_PORT).await?;
-        let answer = within(self.request_timeout, exchange(stream, &request)).await?;
-        match answer.split_once("\r\n\r\n").map(|(head, body)| (head.split(' ').nth(1), body)) {
-            Some((Some("200"), body)) => Ok(body.to_owned()),
-            Some((Some("409"), body)) => Err(Exit::Conflict.because(body)),
-            Some((Some("503"), body)) => Err(Exit::Unavailable.because(body.trim())),
-            Some(_) => Err(Exit::Denied
-                .because("the member does not answer zke: its zkd is too old, or its disk is corrupt")),
-            None => Err(Exit::Unavailable.because("zkd is not listening in the pod")),
-        }
+        let stream = cluster.forward(&self.name, port).await?;
+        within(self.request_timeout, exchange(stream, &request)).await
     }
 
     /// Connects to the client port.
@@ -194,6 +204,17 @@ pub fn needs_socket(member: &str) -> Error {
     Exit::Usage.because(format!(
         "this command needs the admin socket of {member}: run it on that machine, and add --data-dir with the dataDir of zkd"
     ))
+}
+
+fn body_of(answer: &str) -> Result<String> {
+    match answer.split_once("\r\n\r\n").map(|(head, body)| (head.split(' ').nth(1), body)) {
+        Some((Some("200"), body)) => Ok(body.to_owned()),
+        Some((Some("409"), body)) => Err(Exit::Conflict.because(body)),
+        Some((Some("503"), body)) => Err(Exit::Unavailable.because(body.trim())),
+        Some(_) => Err(Exit::Denied
+            .because("the member does not answer zke: its zkd is too old, or its disk is corrupt")),
+        None => Err(Exit::Unavailable.because("zkd is not listening in the pod")),
+    }
 }
 
 /// Sends a request and reads until the server closes the connection.

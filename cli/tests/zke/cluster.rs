@@ -144,7 +144,7 @@ fn use_http(shell: &Shell, pod: SocketAddr) -> Result<()> {
     ensure!(get(pod, "/metrics", "").contains("zkd_sessions_ended{reason=\"ClientSilent\"} 1"));
     // Neither a website in the same browser nor another pod may list the sessions.
     ensure!(get(forwarded, "/zke/zkes", "").contains("403 Forbidden"));
-    ensure!(get(pod, "/zke/zkes", "sec-zke: 1\r\n").contains("403 Forbidden"));
+    ensure!(get(pod, "/zke/zkes", "sec-zke: 1\r\n").contains("answers zke on another port"));
     Ok(())
 }
 

@@ -74,7 +74,9 @@ impl Reconciler for Clusters {
         if cluster.metadata.deletion_timestamp.is_some() {
             return withdrawn.map(|()| Action::await_change());
         }
-        let bootstrap = match observe::read(client, cluster, ensemble.as_ref()).await? {
+        let found = observe::read(client, cluster, ensemble.as_ref()).await?;
+        let bootstrap = match &found {
+            Found::Nothing => Ok(None),
             Found::OldServers(object) => {
                 let note = format!(
                     "zkensemble leaves this cluster alone while {object} exists: see docs/tasks/pravega.md"
@@ -84,7 +86,7 @@ impl Reconciler for Clusters {
                 return withdrawn.map(|()| Action::requeue(WHILE_OLD_SERVERS_EXIST));
             }
             Found::Ensemble(ensemble) => Ok(ensemble.spec.bootstrap.clone()),
-            Found::OldClaims(ordinals) => translate::bootstrap(cluster, &ordinals),
+            Found::OldClaims(ordinals) => translate::bootstrap(cluster, ordinals),
             Found::OutdatedClaims => Err(Error::Spec(format!(
                 "nothing is started, because the claims {CLAIM_PREFIX}-{}-N are from an earlier move, and lack what the old \
                  servers have written since then: delete them, so that {}N is imported again",
@@ -93,7 +95,7 @@ impl Reconciler for Clusters {
             ))),
         };
         let served = ensemble.as_ref().filter(|it| is_served(it));
-        let mut translation = translate::spec(cluster, served);
+        let mut translation = translate::spec(cluster, served, &found);
         let applied = async {
             withdrawn?;
             if ensemble.is_some() && served.is_none() {

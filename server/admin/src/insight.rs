@@ -11,6 +11,10 @@ use crate::follow::FollowStatus;
 use crate::leader_change::LeaderChange;
 use crate::usage::{Sum, Usage};
 
+/// The usual port on loopback for the console and, in a pod, for the questions over HTTP.
+pub const CONSOLE_PORT: u16 = 12_180;
+/// The header with which the HTTP port names the actual port of the console.
+pub const PORT_HEADER: &str = "zke-console-port";
 /// The prefix of the HTTP path of a question. The question's word follows it.
 pub const HTTP_PREFIX: &str = "/zke/";
 /// The header that an HTTP request must have. Browsers do not let a website send headers that begin with `Sec-`.
@@ -91,6 +95,9 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     pub client_address: Option<String>,
+    /// The port of the console on loopback, if it has one of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub console_port: Option<u16>,
     pub uptime_ms: Option<u64>,
     /// A number that rises with each start of the process.
     pub incarnation: u64,

@@ -116,7 +116,7 @@ pub struct Config {
     pub stop_delay_max: Duration,
     /// `zke.adminSocket`: see [`Config::admin_socket`].
     pub socket_file: PathBuf,
-    /// `zke.maxApplyLevel`: the highest level to which this server raises the apply level while it leads.
+    /// `zke.maxApplyLevel`: the highest level to which this server raises the apply level while it leads, without a delay.
     pub apply_level_max: Option<u32>,
     /// `audit.enable`: whether the audit log is written.
     pub audit: bool,
@@ -130,8 +130,12 @@ pub struct Config {
     pub admin_http: Option<Listen>,
     /// `admin.commandURL`: the base path of the admin commands.
     pub admin_url: String,
-    /// `zke.console`: what the console at `admin_http` allows.
+    /// `zke.console`: what the console allows. There is none without `admin_http`.
     pub console: ConsoleMode,
+    /// `zke.consolePort`: its port on loopback, instead of the usual one.
+    pub console_port: Option<u16>,
+    /// `nodeNamesInMetrics`: whether metrics name top nodes although clients must log in.
+    pub names_nodes_in_metrics: bool,
     /// The configuration file without the values of secrets, for the admin command that shows it.
     pub shown_file: Option<String>,
     /// A second address for metrics alone, as for ZooKeeper's Prometheus provider.

@@ -139,6 +139,12 @@ pub struct Sasl {
 }
 
 impl Security {
+    /// Whether every client must show a certificate. `has_plain_port` says whether there is a port for plain text.
+    pub fn requires_certificate(&self, has_plain_port: bool) -> bool {
+        (!has_plain_port || self.requires_tls)
+            && self.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Need)
+    }
+
     pub(crate) fn take(settings: &mut Settings, file: Option<&Path>) -> Result<Self, ConfigError> {
         refuse_what_is_not_checked(settings)?;
         let secure_clients = take_secure_clients(settings)?;

@@ -320,6 +320,8 @@ fn finish(
         admin_http: take_admin_http(settings, http_host.clone())?,
         admin_url: settings.take_as("admin.commandURL", read_url)?.unwrap_or_else(|| "/commands".to_owned()),
         console: settings.take_as("zke.console", read_console)?.unwrap_or_default(),
+        console_port: settings.take_as("zke.consolePort", Setting::port)?,
+        names_nodes_in_metrics: settings.take_as("nodeNamesInMetrics", Setting::bool)?.unwrap_or(false),
         shown_file: settings.shown_file(),
         metrics_http: take_metrics_http(settings, http_host)?,
         follow,

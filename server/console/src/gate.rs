@@ -1,19 +1,19 @@
 //! Refuses requests from other hosts and from other websites, and restricts what a browser does with the answers.
 //!
-//! The port is plain HTTP and open to all readers of metrics, so only connections from this host are answered. A
+//! The port is plain HTTP, so only connections from this host are answered. A
 //! website in the user's browser can open such a connection too. Its requests are recognised by `Host` (DNS rebinding),
 //! `Origin` and `Sec-Fetch-Site`, which a script cannot set.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{ConnectInfo, Request};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 const OTHER_HOST: &str = "The console answers only direct connections from its own host or pod. Use `kubectl zke console`, \
-                          or a tunnel such as `ssh -L 8080:localhost:8080 HOST`.\n";
+                          or a tunnel such as `ssh -L 12180:localhost:12180 HOST`.\n";
 const OTHER_NAME: &str = "The console answers only under the names localhost, 127.0.0.1 and [::1]. Use one of them in the \
                           address.\n";
 const OTHER_SITE: &str =
@@ -33,13 +33,8 @@ const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
-pub async fn guard(
-    State(own): State<Option<IpAddr>>,
-    ConnectInfo(peer): ConnectInfo<SocketAddr>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let mut response = match judge(peer.ip(), own, request.method(), request.headers()) {
+pub async fn guard(ConnectInfo(peer): ConnectInfo<SocketAddr>, request: Request, next: Next) -> Response {
+    let mut response = match judge(peer.ip(), request.method(), request.headers()) {
         Ok(()) => next.run(request).await,
         Err(reason) => (StatusCode::FORBIDDEN, reason).into_response(),
     };
@@ -56,19 +51,14 @@ pub fn host(headers: &HeaderMap) -> Option<Authority> {
 
 /// Returns whether a GET request comes directly from loopback, and not from a script of another website.
 pub fn is_local_request(peer: IpAddr, headers: &HeaderMap) -> bool {
-    judge(peer, None, &Method::GET, headers).is_ok()
+    judge(peer, &Method::GET, headers).is_ok()
 }
 
-fn judge(
-    peer: IpAddr,
-    own: Option<IpAddr>,
-    method: &Method,
-    headers: &HeaderMap,
-) -> Result<(), &'static str> {
+fn judge(peer: IpAddr, method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
     // Not all of 127.0.0.0/8: the sidecar of Istio forwards the connections of other pods from 127.0.0.6.
     let peer = peer.to_canonical();
-    let is_here = peer == Ipv4Addr::LOCALHOST || peer == Ipv6Addr::LOCALHOST || Some(peer) == own;
-    if !is_here || headers.keys().any(|name| is_added_by_proxies(name.as_str())) {
+    let is_here = peer == Ipv4Addr::LOCALHOST || peer == Ipv6Addr::LOCALHOST;
+    if !is_here {
         return Err(OTHER_HOST);
     }
     let host = host(headers).filter(|host| is_loopback(host.host())).ok_or(OTHER_NAME)?;
@@ -81,11 +71,6 @@ fn judge(
         return Err(OTHER_SITE);
     }
     Ok(())
-}
-
-/// Envoy, the sidecar of most service meshes, adds `X-Forwarded-Proto` but not always `X-Forwarded-For`.
-fn is_added_by_proxies(header: &str) -> bool {
-    matches!(header, "forwarded" | "via" | "x-real-ip") || header.starts_with("x-forwarded-")
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -102,19 +87,16 @@ mod tests {
         for (name, value) in [("host", "localhost:9000")].iter().chain(more) {
             headers.insert(*name, HeaderValue::from_static(value));
         }
-        judge(peer.parse().unwrap(), "10.0.0.1".parse().ok(), &method, &headers)
+        judge(peer.parse().unwrap(), &method, &headers)
     }
 
     #[test]
-    fn requests_from_other_hosts_and_through_proxies_are_refused() {
-        for peer in ["127.0.0.1", "::1", "::ffff:127.0.0.1", "10.0.0.1"] {
+    fn requests_from_other_hosts_are_refused() {
+        for peer in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
             assert_eq!(ask(peer, Method::GET, &[]), Ok(()), "{peer}");
         }
         for peer in ["10.0.0.2", "127.0.0.6", "::6", "::ffff:10.0.0.2"] {
             assert_eq!(ask(peer, Method::GET, &[]), Err(OTHER_HOST), "{peer}");
-        }
-        for header in ["x-forwarded-for", "x-forwarded-proto", "x-real-ip", "via"] {
-            assert_eq!(ask("::1", Method::GET, &[(header, "any")]), Err(OTHER_HOST), "{header}");
         }
     }
 

@@ -24,12 +24,11 @@ mod walk;
 
 pub use gate::is_local_request;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::http::StatusCode;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::from_fn;
 use axum::routing::any;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -50,8 +49,6 @@ pub struct Settings {
     pub mode: Mode,
     /// The `namespace/name` of the ZkEnsemble, if the operator manages this member.
     pub ensemble: Option<String>,
-    /// The IP address of the HTTP port, if it has only one. Local connections to the port have this source address.
-    pub address: Option<IpAddr>,
     /// Whether every client must show a certificate. A browser cannot, so it sees no nodes and no sessions.
     pub needs_certificate: bool,
 }
@@ -83,9 +80,7 @@ impl Console {
         if self.settings.mode == Mode::Off {
             return Router::new().nest_service("/console", any((StatusCode::NOT_FOUND, OFF)));
         }
-        pages::routes()
-            .route_layer(from_fn_with_state(self.settings.address, gate::guard))
-            .with_state(Arc::clone(self))
+        pages::routes().route_layer(from_fn(gate::guard)).with_state(Arc::clone(self))
     }
 
     /// Collects the figures for the charts, as long as it is polled. Returns at once if the console is off.

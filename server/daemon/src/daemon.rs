@@ -12,8 +12,8 @@ pub(crate) mod recent;
 mod slow_disk;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -50,6 +50,8 @@ pub struct Daemon {
     pub(crate) client_address: watch::Sender<Option<Listen>>,
     /// The ports for clients that are not open, each with its problem. A port that is left to ZooKeeper has none.
     pub(crate) closed_ports: Mutex<BTreeMap<u16, Option<String>>>,
+    /// The port of the console on loopback, after it has been opened.
+    pub(crate) console_port: OnceLock<u16>,
     /// The current live settings, which override those in `config`.
     live: Mutex<Live>,
     pub access: Arc<Access>,
@@ -92,6 +94,7 @@ impl Daemon {
             clients,
             client_address: watch::Sender::new(config.clients.clone()),
             closed_ports: Mutex::default(),
+            console_port: OnceLock::new(),
             live: Mutex::new(Live::at_start(&config)),
             slow_disk: Mutex::new(SlowDisk::new(config.slow_flush, Instant::now())),
             in_chart: Readiness::of(&config),

@@ -342,6 +342,18 @@ pub const KEYS: &[(&str, Effect)] = &[
         ),
     ),
     (
+        "nodeNamesInMetrics",
+        Differs(
+            "only zkd has this key: with true, mntr and /metrics name the top nodes even if clients must log in",
+        ),
+    ),
+    (
+        "zke.consolePort",
+        Differs(
+            "only zkd has this key: the port of the web console on 127.0.0.1; 12180 by default, or a free one if that is taken",
+        ),
+    ),
+    (
         "watchMemoryLimitInKb",
         Differs(
             "only zkd has this key: the memory for a server's watches beyond the 1 MiB that each connection may hold, which otherwise follows its memory; 0 means no limit",
@@ -394,7 +406,7 @@ pub const KEYS: &[(&str, Effect)] = &[
     (
         "zke.maxApplyLevel",
         Differs(
-            "only zkd has this key: the leader raises the apply level no higher, so that an upgrade can be reverted",
+            "only zkd has this key: the leader raises the apply level no higher, so that an upgrade can be reverted; up to this level, it does not wait an hour",
         ),
     ),
     (

@@ -26,14 +26,15 @@ const RESERVED: [(&[&str], &str); 5] = [
     (&["skipACL", "enforce.auth."], "use spec.auth"),
 ];
 
-/// A rule of `server`: no key overrides a field that the user has set.
+/// A rule of `server`: no key overrides a field that the user has set. Stored objects may have an earlier default.
 pub(crate) const SET_ONCE: &str = "!has(self.extraConfig) || !(\
     'tickTime' in self.extraConfig && self.tickTime != '2s' \
     || 'minSessionTimeout' in self.extraConfig && has(self.session.minTimeout) \
     || 'maxSessionTimeout' in self.extraConfig && has(self.session.maxTimeout) \
     || 'jute.maxbuffer' in self.extraConfig && has(self.limits.maxRequestBytes) \
     || 'maxClientCnxns' in self.extraConfig && self.limits.maxClientConnections != 60 \
-    || '4lw.commands.whitelist' in self.extraConfig && self.fourLetterWords != ['ruok', 'srvr', 'mntr', 'stat'])";
+    || '4lw.commands.whitelist' in self.extraConfig && self.fourLetterWords != ['ruok', 'srvr', 'mntr'] \
+    && self.fourLetterWords != ['ruok', 'srvr', 'mntr', 'stat'])";
 
 /// Whether only the operator may set this key of `zoo.cfg`.
 pub fn is_reserved_key(key: &str) -> bool {

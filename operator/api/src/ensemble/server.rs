@@ -219,5 +219,5 @@ const fn max_client_connections() -> u32 {
 }
 
 fn four_letter_words() -> Vec<FourLetterWord> {
-    vec![FourLetterWord::Ruok, FourLetterWord::Srvr, FourLetterWord::Mntr, FourLetterWord::Stat]
+    vec![FourLetterWord::Ruok, FourLetterWord::Srvr, FourLetterWord::Mntr]
 }

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{
 };
 use serde_json::json;
 use zke_admin::briefing::{self, Briefing};
+use zke_api::FourLetterWord::{Mntr, Ruok, Srvr, Stat};
 use zke_api::Server;
 use zke_api::pod_access::mount_read_only;
 
@@ -26,11 +27,12 @@ pub fn is_key(key: &str) -> bool {
     KEYS.contains(&key)
 }
 
-/// Returns the settings, with each one that needs no restart reset to its default.
+/// Returns the settings, with each one that needs no restart reset to a fixed value.
 pub fn reset(server: &Server) -> Server {
     let (mut server, default) = (server.clone(), Server::default());
     server.logging.level = default.logging.level;
-    server.four_letter_words = default.four_letter_words;
+    // Stored digests contain this list, so another one would restart all members.
+    server.four_letter_words = vec![Ruok, Srvr, Mntr, Stat];
     server.limits.max_client_connections = default.limits.max_client_connections;
     server.extra_config.retain(|key, _| !is_key(key));
     server

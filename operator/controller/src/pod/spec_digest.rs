@@ -74,7 +74,7 @@ pub fn digest_with_live_settings(ensemble: &Ensemble) -> String {
         "follow": null,
         "chart": null,
         "image": DefaultImage::default().complete(Image::default()),
-        "server": Server::default(),
+        "server": live::reset(&Server::default()),
         "scheduling": Scheduling::default(),
         "resources": Resources::default(),
     });

@@ -16,7 +16,9 @@ pub enum Found<'a> {
     /// The kind and the name of an object of the old servers.
     OldServers(String),
     Ensemble(&'a ZkEnsemble),
-    /// Nothing runs. These are the ordinals of the old claims, if there are any.
+    /// Nothing runs, and there are no claims.
+    Nothing,
+    /// Nothing runs, but there are claims. These are the ordinals of those of the old servers.
     OldClaims(BTreeSet<u64>),
     /// Nothing runs. An earlier move has left claims, and the old servers have run since then.
     OutdatedClaims,
@@ -61,5 +63,8 @@ pub async fn read<'a>(
     let [old, own]: [BTreeSet<_>; 2] =
         prefixes.map(|prefix| claims.iter().filter_map(|claim| ordinal(claim, &prefix)).collect());
     let is_outdated = !old.is_empty() && !own.is_empty() && cluster.last_ran_on_old_servers();
+    if claims.is_empty() {
+        return Ok(Found::Nothing);
+    }
     Ok(if is_outdated { Found::OutdatedClaims } else { Found::OldClaims(old) })
 }

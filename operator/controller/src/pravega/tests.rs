@@ -24,7 +24,7 @@ pub fn with_condition(type_: &str, members: &[&str]) -> Ensemble {
 }
 
 fn with(spec: Value) -> translate::Translation {
-    translate::spec(&ZookeeperCluster { spec, ..of_solr() }, None)
+    translate::spec(&ZookeeperCluster { spec, ..of_solr() }, None, &Found::OldClaims([0].into()))
 }
 
 #[test]
@@ -59,10 +59,31 @@ fn the_default_sync_limit_is_unset_unless_the_ensemble_has_it() {
             json!({"replicas": 1, "storage": {"size": "1Gi"}, "server": {"extraConfig": settings(present)}});
         let existing = from_value(json!({"metadata": {}, "spec": spec})).unwrap();
         let spec = json!({"config": {"syncLimit": asked, "additionalConfig": settings(additional)}});
-        let translation = translate::spec(&ZookeeperCluster { spec, ..of_solr() }, Some(&existing));
+        let translation = translate::spec(
+            &ZookeeperCluster { spec, ..of_solr() },
+            Some(&existing),
+            &Found::Ensemble(&existing),
+        );
         let spec = translation.accepted().unwrap();
         let found = (spec["server"]["extraConfig"]["syncLimit"].as_str(), !translation.ignored.is_empty());
         assert_eq!(found, (expected, is_reported), "{asked} {additional:?} {present:?}");
+    }
+}
+
+#[test]
+fn acls_are_checked_for_an_empty_tree_and_an_ensemble_keeps_its_value() {
+    let checks = |existing, found| {
+        translate::spec(&of_solr(), existing, found).accepted().unwrap()["auth"]["enforceAcl"]
+            .as_bool()
+            .unwrap()
+    };
+    let kept_claims = Found::OldClaims([].into());
+    assert_eq!([checks(None, &Found::Nothing), checks(None, &kept_claims)], [true, false]);
+    for value in [true, false] {
+        let spec = json!({"replicas": 1, "storage": {"size": "1Gi"}, "auth": {"enforceAcl": value}});
+        let existing = from_value(json!({"metadata": {}, "spec": spec})).unwrap();
+        let spec = translate::spec(&of_solr(), Some(&existing), &Found::Ensemble(&existing)).accepted();
+        assert_eq!(spec.unwrap()["auth"]["enforceAcl"], value);
     }
 }
 
@@ -135,7 +156,7 @@ fn a_setting_that_an_earlier_release_ignored_applies_only_after_it_is_added_agai
     let applied = [true, true, false, true, true].map(|is_set| {
         cluster.status = status::next(&cluster, None, &ignored, None, None, Timestamp::UNIX_EPOCH);
         cluster.spec["config"]["additionalConfig"] = if is_set { json!({KEY: "50"}) } else { json!({}) };
-        let translation = translate::spec(&cluster, None);
+        let translation = translate::spec(&cluster, None, &Found::Nothing);
         let settings = translation.accepted().unwrap()["server"]["extraConfig"].take();
         assert_eq!(settings["initLimit"], "10");
         ignored = translation.ignored;

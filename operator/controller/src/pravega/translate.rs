@@ -11,6 +11,7 @@ use zke_keys::Effect;
 
 use super::deletion::DELETE_KEY;
 use super::objects::{self, CLAIM_PREFIX, ZookeeperCluster};
+use super::observe::Found;
 use super::volumes;
 use crate::error::Error;
 use crate::model::ensemble::MEMBERS_MAX;
@@ -65,14 +66,18 @@ pub struct Translation {
 }
 
 /// Translates all but the deletions. `existing` is the ensemble that follows the cluster.
-pub fn spec(cluster: &ZookeeperCluster, existing: Option<&ZkEnsemble>) -> Translation {
+pub fn spec(cluster: &ZookeeperCluster, existing: Option<&ZkEnsemble>, found: &Found<'_>) -> Translation {
+    // pravega's servers always have skipACL=yes, so clients may lack the credentials for existing znodes.
+    let enforces_acl = match existing {
+        Some(ensemble) => ensemble.spec.auth.as_ref().is_none_or(|auth| auth.enforce_acl),
+        None => matches!(found, Found::Nothing),
+    };
     let replicas = (cluster.replicas() | 1).min(MEMBERS_MAX.into());
     let spec = json!({
         "replicas": replicas,
         // The old claims have the prefix data.
         "storage": {"size": "20Gi", "claimPrefix": CLAIM_PREFIX},
-        // pravega's servers always have skipACL=yes, so clients may lack the credentials for their own znodes.
-        "auth": {"enforceAcl": false},
+        "auth": {"enforceAcl": enforces_acl},
         "server": {"extraConfig": {"4lw.commands.whitelist": "cons,envi,conf,crst,srvr,stat,mntr,ruok"}},
     });
     let mut it = Translation {

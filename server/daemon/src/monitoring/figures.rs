@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use zke_front::telemetry::stats::{Amounts, Counter, Latency, Stats};
 
+use crate::daemon::Daemon;
 use crate::monitoring::view::{Mode, ServerView};
 
 /// One figure with ZooKeeper's name for it.
@@ -94,6 +95,18 @@ pub struct ByNamespace {
     pub name: &'static str,
     pub help: &'static str,
     pub values: Vec<(Box<str>, Value)>,
+}
+
+/// Returns the figures for each top node. Their readers are anonymous, so by default there are none if clients must be known.
+pub fn shown_by_namespace(daemon: &Daemon) -> Vec<ByNamespace> {
+    let (config, security) = (&daemon.config, &daemon.config.security);
+    let is_public =
+        security.required_schemes.is_empty() && !security.requires_certificate(config.clients.is_some());
+    if is_public || config.names_nodes_in_metrics {
+        by_namespace(&daemon.clients.stats).into()
+    } else {
+        Vec::new()
+    }
 }
 
 /// Returns ZooKeeper's figures for each top-level node. They contain node names, so they are only for callers that

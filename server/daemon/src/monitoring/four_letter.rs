@@ -21,6 +21,7 @@ use zke_front::clients::Clients;
 use zke_front::connection::client_origin::ClientOrigin;
 
 use crate::daemon::Daemon;
+use crate::monitoring::figures::shown_by_namespace;
 use crate::monitoring::insight::{self, Caller};
 use crate::monitoring::view::{self, ClientView, ServerView, lists};
 
@@ -86,7 +87,10 @@ pub async fn answer(
         }
         "mntr" => {
             let view = view::server(daemon).await;
-            run_queued(word, daemon, move |daemon| monitor::mntr(&view, &daemon.clients.stats)).await
+            run_queued(word, daemon, move |daemon| {
+                monitor::mntr(&view, &daemon.clients.stats, shown_by_namespace(daemon))
+            })
+            .await
         }
         "conf" => {
             let configuration = clients.member.state().read().configuration();

@@ -35,7 +35,6 @@ pub fn admin(daemon: Arc<Daemon>) -> Router {
         .route("/", options(|| async { StatusCode::OK }))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
-        .merge(insight::routes())
         .merge(commands::routes(&daemon.config.admin_url));
     router.with_state(Arc::clone(&daemon)).merge(metrics(daemon))
 }
@@ -113,5 +112,5 @@ async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {
 /// callers are anonymous.
 fn by_namespace(daemon: &Daemon) -> Vec<ByNamespace> {
     let is_allowed = daemon.allows_word("mntr");
-    if is_allowed { figures::by_namespace(&daemon.clients.stats).into() } else { Vec::new() }
+    if is_allowed { figures::shown_by_namespace(daemon) } else { Vec::new() }
 }

@@ -125,6 +125,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
             Some(_) => listen.to_string(),
             None => format!("localhost:{}", listen.port),
         }),
+        console_port: daemon.console_port.get().copied(),
         uptime_ms: Some(view.uptime_ms),
         incarnation: member.origin().incarnation,
         term: status.term.0,

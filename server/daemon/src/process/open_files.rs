@@ -31,7 +31,9 @@ pub(crate) fn count() -> u64 {
 
 /// Returns the most file descriptors that a server needs besides those of its clients.
 fn needed(config: &Config) -> usize {
-    let http_ports = usize::from(config.admin_http.is_some()) + usize::from(config.metrics_http.is_some());
+    // The console has its own port.
+    let http_ports =
+        2 * usize::from(config.admin_http.is_some()) + usize::from(config.metrics_http.is_some());
     let http = http_ports * (CONNECTIONS_MAX + CLOSING_MAX);
     // Known and unknown addresses have separate limits.
     let handshakes = HANDSHAKES_MAX + 2 * CLOSING_MAX;

@@ -35,6 +35,7 @@ impl Reserved {
 pub(super) struct Ports {
     pub clients: Reserved,
     pub http: Reserved,
+    pub console: Reserved,
     peers: Reserved,
     /// Unused, but a `server.N` line needs it, and a program that listened there would be taken for a ZooKeeper.
     elections: Reserved,
@@ -53,7 +54,7 @@ pub(super) fn reserve(options: &Options) -> Result<Vec<Ports>> {
             let wanted = SocketAddr::new(options.listen, port);
             format!("cannot listen for clients on {wanted}: check --listen and --port")
         })?;
-        Ok(Ports { clients, http: free()?, peers: free()?, elections: free()? })
+        Ok(Ports { clients, http: free()?, console: free()?, peers: free()?, elections: free()? })
     };
     (0..options.members).map(of_member).collect()
 }
@@ -62,6 +63,7 @@ pub(super) fn reserve(options: &Options) -> Result<Vec<Ports>> {
 pub(super) fn lines(listen: IpAddr, own: &Ports, all: &[Ports]) -> String {
     let (clients, http) = (own.clients.address.port(), own.http.address.port());
     let mut lines = format!("clientPortAddress={listen}\nclientPort={clients}\nadmin.serverPort={http}\n");
+    lines += &format!("zke.consolePort={}\n", own.console.address.port());
     for (number, Ports { clients, peers, elections, .. }) in (1..).zip(all) {
         // Curator replaces its hosts by these addresses, which are wrong outside a container.
         let clients = if listen.is_unspecified() { String::new() } else { format!(";{}", clients.address) };

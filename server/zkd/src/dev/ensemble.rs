@@ -94,7 +94,7 @@ impl<'a> Ensemble<'a> {
         let hosts: Vec<_> = self.seats.iter().map(|seat| seat.ports.clients.address.to_string()).collect();
         json!({
             "hosts": hosts.join(","),
-            "console": format!("http://{}/console", self.seats[0].ports.http.address),
+            "console": format!("http://{}/console", self.seats[0].ports.console.address),
             "directory": self.directory.path.to_string_lossy(),
             "pid": std::process::id(),
             "members": self.describe_members().await,

@@ -1,5 +1,6 @@
 //! Tests of who may access the console, and which data it shows.
 
+use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::time::Duration;
 
@@ -49,10 +50,51 @@ fn by_default_the_console_only_reads_and_only_for_its_own_host() {
             stranger.get(&format!("/console{page}")).is(403).lacks("<html");
         }
         stranger.post("/console/logout", "").is(403);
-        stranger.get("/metrics").is(200);
     }
     let login = web.post("/console/login", "scheme=digest&user=al&next=//other.test");
     login.has("location: /console\r\n").has("HttpOnly; SameSite=Strict");
+}
+
+/// The servers want the same two ports, as three servers with the default settings on one machine do.
+#[test]
+fn each_server_gets_a_console_and_the_http_port_only_points_to_it() {
+    let [http, wanted] = free_ports(2).unwrap()[..] else { panic!("two were requested") };
+    let scene = Scene::start(3, &format!("admin.serverPort={http}\nzke.consolePort={wanted}"));
+    scene.client(0, "al:pass").call(create("/a", "own data", 0)).unwrap();
+    let at = |port| Web {
+        port,
+        source: [127, 0, 0, 1].into(),
+        host: "localhost".to_owned(),
+        headers: String::new(),
+    };
+    let mut ports = BTreeSet::new();
+    for server in scene.servers.iter() {
+        server.wait_logged("/console", 1).unwrap();
+        let log = server.log();
+        let port = log.split("http://localhost:").nth(1).unwrap().split('/').next().unwrap().parse().unwrap();
+        at(port).get("/console").is(200);
+        ports.insert(port);
+    }
+    assert!(ports.len() == 3 && ports.contains(&wanted), "{ports:?}");
+    at(http).get("/metrics").is(200);
+    for page in ["/console", "/console/tree?path=/a", "/console/tree/download?path=/a"] {
+        at(http).get(page).is(404).has("its own port").lacks("own data");
+    }
+}
+
+#[test]
+fn metrics_name_no_node_where_logins_are_required_unless_a_setting_asks() {
+    for (setting, is_named) in [("", false), ("nodeNamesInMetrics=true", true)] {
+        let http = free_ports(1).unwrap()[0];
+        let required = "enforce.auth.enabled=true\nenforce.auth.schemes=digest";
+        let scene = Scene::start(1, &format!("{required}\nadmin.serverPort={http}\n{setting}"));
+        scene.client(0, "al:pass").call(create("/payroll", "", 0)).unwrap();
+        let web = Web { port: http, ..scene.web(0) };
+        let pages = ["/metrics", "/commands/monitor"].map(|page| web.get(page).is(200).body);
+        for text in pages.into_iter().chain([scene.servers[0].say("mntr")]) {
+            assert_eq!(text.contains("payroll"), is_named, "{text}");
+        }
+    }
 }
 
 #[test]

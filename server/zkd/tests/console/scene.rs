@@ -33,7 +33,11 @@ impl Scene {
         scene.set_sasl_password("first");
         let jaas = format!("java.security.auth.login.config={}", scene.jaas().display());
         for (server, port) in scene.servers.iter().zip(&scene.ports) {
-            server.edit(|text| format!("{text}admin.serverPort={port}\n{jaas}\n{settings}\n")).unwrap();
+            server
+                .edit(|text| {
+                    format!("{text}admin.serverPort=0\nzke.consolePort={port}\n{jaas}\n{settings}\n")
+                })
+                .unwrap();
         }
         scene
     }
@@ -54,14 +58,10 @@ impl Scene {
         self.servers[0].data().with_extension("jaas")
     }
 
-    /// Waits until the HTTP port of a member serves all routes, and returns it.
+    /// Waits until the console of a member listens, and returns its port.
     pub fn port(&self, member: usize) -> u16 {
         let port = self.ports[member];
-        wait_until("the HTTP port", SERVE_LIMIT, || {
-            TcpStream::connect(("127.0.0.1", port)).is_ok()
-                && !crate::fetch::get(([127, 0, 0, 1], port).into(), "/readyz").1.contains("loading")
-        })
-        .unwrap();
+        wait_until("the console", SERVE_LIMIT, || TcpStream::connect(("127.0.0.1", port)).is_ok()).unwrap();
         port
     }
 

@@ -124,5 +124,6 @@ fn wrong_requests_and_those_of_browsers_are_explained_and_change_nothing() {
     }
     let server = &dev.printed["members"][0]["http"];
     assert_eq!(kill(server, "Host: localhost\r\nSec-Zke: 1"), 404, "a server has no such route");
-    assert_eq!(http(server, "GET /console", "Host: localhost").0, 200);
+    let console = dev.printed["console"].as_str().unwrap().trim_end_matches("/console").into();
+    assert_eq!(http(&console, "GET /console", "Host: localhost").0, 200);
 }

@@ -1,8 +1,6 @@
 //! The console in Chromium. `cargo xtask console` builds zkd and runs one of these tests.
 
 mod browser;
-#[path = "../../../../server/zkd/tests/fetch.rs"]
-mod fetch;
 mod pictures;
 #[path = "../../../../server/zkd/tests/console/scene.rs"]
 mod scene;

@@ -60,7 +60,11 @@ pub fn describe(zkd: &Path) -> Result<[Interface; 3]> {
 }
 
 fn add_route(routes: &mut Interface, address: SocketAddr, request: &str) -> Result<()> {
-    let (status, body) = fetch(address, request)?;
+    let (mut status, mut body) = fetch(address, request)?;
+    // The console has its own port since 0.7.0, and its former address names it.
+    if let Some(port) = body.split("open http://localhost:").nth(1).and_then(|rest| rest.split('/').next()) {
+        (status, body) = fetch(SocketAddr::new(address.ip(), port.parse()?), request)?;
+    }
     if [404, 405].contains(&status) || body.contains("Unknown command") {
         return Ok(());
     }

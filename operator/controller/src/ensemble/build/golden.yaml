@@ -57,7 +57,7 @@ data:
   ensemble.json: "{\"addresses\":{},\"formerIds\":[]}"
   zoo.cfg: |
     maxClientCnxns=60
-    4lw.commands.whitelist=ruok,srvr,mntr,stat
+    4lw.commands.whitelist=ruok,srvr,mntr
     zke.logFilter=info,openraft=error,h2=error,hyper=error,tonic=error,rustls=error
 metadata:
   labels:

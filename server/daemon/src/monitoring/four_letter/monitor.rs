@@ -11,12 +11,12 @@ use crate::monitoring::view::ServerView;
 
 const WRITTEN: &str = "writing to a string cannot fail";
 
-pub fn mntr(view: &ServerView, stats: &Stats) -> String {
+pub fn mntr(view: &ServerView, stats: &Stats, by_namespace: Vec<ByNamespace>) -> String {
     let mut text = String::new();
     for Figure { name, value, .. } in figures::all(view, stats, &version()) {
         write_figure(&mut text, name, &value).expect(WRITTEN);
     }
-    for ByNamespace { name, values, .. } in figures::by_namespace(stats) {
+    for ByNamespace { name, values, .. } in by_namespace {
         for (namespace, value) in values {
             write_figure(&mut text, &format!("{namespace}_{name}"), &value).expect(WRITTEN);
         }
@@ -83,7 +83,7 @@ zk_bytes_received_count	0
     #[test]
     fn mntr_of_a_server_alone() {
         let stats = Stats::default();
-        let text = mntr(&view(Mode::Standalone), &stats);
+        let text = mntr(&view(Mode::Standalone), &stats, Vec::new());
         let (first, rest) = text.split_once('\n').expect("lines");
         assert_eq!(first, format!("zk_version\t{}", version()));
         assert!(rest.starts_with(STANDALONE), "{text}");
@@ -99,7 +99,7 @@ zk_bytes_received_count	0
         for bytes in [5, 7, 8] {
             stats.writes_by_namespace.count("/app", |writes| writes.record(bytes));
         }
-        let text = mntr(&view(Mode::Standalone), &stats);
+        let text = mntr(&view(Mode::Standalone), &stats, figures::by_namespace(&stats).into());
         let expected = "
 zk_app_quota_exceeded_error_per_namespace	3
 zk_avg_app_write_per_namespace	6.6667
@@ -114,7 +114,7 @@ zk_sum_app_write_per_namespace	20
     #[test]
     fn mntr_of_a_leader() {
         let member = ServerView { quorum_size: Some(3), disagreements: 2, ..view(leader()) };
-        let text = mntr(&member, &Stats::default());
+        let text = mntr(&member, &Stats::default(), Vec::new());
         let of_leader = "zk_quorum_size	3
 zk_learners	2
 zk_synced_followers	1
@@ -134,7 +134,7 @@ zk_leader_uptime	4000
         stats.writes.record(Duration::from_millis(4));
         stats.created_watches.record(2);
         stats.created_watches.record(3);
-        let text = mntr(&view(Mode::Follower), &stats);
+        let text = mntr(&view(Mode::Follower), &stats, Vec::new());
         let of = |name: &str| -> String {
             text.lines().filter(|line| line.contains(name)).map(|line| format!("{line}\n")).collect()
         };

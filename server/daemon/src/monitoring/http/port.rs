@@ -12,11 +12,12 @@ use axum::routing::get;
 use parking_lot::Mutex;
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
+use tracing::field::display;
 use zke_console::Mode;
 use zke_net::http::Switch;
 use zke_storage::RealDisk;
 
-use super::{admin, console, metrics};
+use super::{admin, console, insight, metrics};
 use crate::config::Listen;
 use crate::daemon::Daemon;
 use crate::monitoring::metrics::health_text;
@@ -63,18 +64,36 @@ impl HttpPort {
         self.routes.set(unready(reason, metrics).route("/livez", get(|| async { "ok\n" })));
     }
 
-    /// Serves all routes, and opens the separate port for metrics if there is one.
+    /// Serves all routes, and opens the port of the console and the separate port for metrics, if there are such.
     pub(crate) async fn running(&mut self, daemon: &Arc<Daemon>) {
+        let config = &daemon.config;
+        let console_port = self.open_console(daemon).await;
+        self.routes
+            .set(admin(Arc::clone(daemon)).merge(console_port.map(console::signposts).unwrap_or_default()));
+        let address = config.admin_http.as_ref().filter(|_| self.is_open).map(display);
+        let console = console_port.filter(|_| config.console != Mode::Off);
+        let console = console.map(|port| display(format!("http://localhost:{port}/console")));
+        if address.is_some() || console.is_some() {
+            tracing::info!(address, console, "serving HTTP");
+        }
+        self.open(config.metrics_http.as_ref(), metrics(Arc::clone(daemon))).await;
+    }
+
+    /// Returns the port if it has been opened.
+    async fn open_console(&mut self, daemon: &Arc<Daemon>) -> Option<u16> {
+        daemon.config.admin_http.as_ref()?;
+        let bound = console::bind(daemon.config.console_port).await;
+        let socket = bound
+            .inspect_err(|error| tracing::warn!(%error, "cannot serve the console on 127.0.0.1"))
+            .ok()?;
+        let port = socket.local_addr().ok()?.port();
         let (console, stop) = (console::of(daemon), self.stop.clone());
-        self.routes.set(admin(Arc::clone(daemon)).merge(console.routes()));
+        let routes = insight::routes().with_state(Arc::clone(daemon)).merge(console.routes());
+        self.tasks.spawn(zke_net::http::serve(socket, routes, stop.clone().cancelled_owned()));
         self.tasks.spawn(async move {
             stop.run_until_cancelled(console.record_history()).await;
         });
-        if let Some(address) = daemon.config.admin_http.as_ref().filter(|_| self.is_open) {
-            let pages = if daemon.config.console == Mode::Off { "" } else { "/console, " };
-            tracing::info!(%address, "serving HTTP: {pages}/metrics and /readyz");
-        }
-        self.open(daemon.config.metrics_http.as_ref(), metrics(Arc::clone(daemon))).await;
+        Some(*daemon.console_port.get_or_init(|| port))
     }
 
     /// Finishes the pending responses.

@@ -382,11 +382,14 @@ fn the_digest_depends_only_on_spec_fields_that_affect_pods() {
                 resources: {limits: {memory: 1Gi}}, \
                 server: {tickTime: 1s, session: {minTimeout: 3s}, fourLetterWords: [ruok], logging: {level: debug}}, \
                 scheduling: {antiAffinity: Required, tolerations: [{operator: Exists, key: zk}]}";
-    let earlier = ["", full].map(|spec| spec_digest::digest_with_live_settings(&cluster.ensemble(spec)));
+    // The API server has stored the default of that time.
+    let stored = "server: {fourLetterWords: [ruok, srvr, mntr, stat]}";
+    let earlier = [stored, full].map(|spec| spec_digest::digest_with_live_settings(&cluster.ensemble(spec)));
     assert_eq!(earlier, ["8a2c2b599a0433ad", "cc2db6c7e36e67f6"]);
     assert_eq!([digest(""), digest(full)], ["ba7b8c092192dde7", "6f2fcd241f9ba366"]);
 
     for same in [
+        stored,
         "suspend: true",
         "hibernate: true",
         "updatePolicy: {minReadySeconds: 1}",
