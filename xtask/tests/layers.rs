@@ -20,8 +20,8 @@ const RULES: [(&str, Rules); 8] = [
     }),
     ("server/consensus/src/lib.rs", Rules {
         layers: &[
-            "timeouts", "disk_health options proposals", "runtime", "leader_changes lease types", "fault", "replica", "transport", "member space",
-            "admin_error history snapshots", "raft", "core", "elections log_queue membership", "leadership", "link log_size", "handle",
+            "pace timeouts", "disk_health options proposals", "runtime", "leader_changes lease types", "fault", "replica", "transport", "member space",
+            "admin_error history snapshots", "raft", "core", "elections log_queue membership", "leadership recognition", "link log_size", "handle",
         ],
         exceptions: &[],
     }),

@@ -59,8 +59,10 @@ use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::detach;
 use crate::runtime::latest::Latest;
 use crate::space::Space;
+use crate::space::memory_budget::Memory;
 use crate::timeouts::Timeouts;
 use crate::transport::addresses::Addresses;
+use crate::transport::link_frame::Room;
 use crate::transport::peer::{FrameStream, Hello, Refusal};
 
 /// A handle to the member in this process.
@@ -193,11 +195,12 @@ impl<R: AsyncRuntime> MemberHandle<R> {
                     link.run_leases(),
                     serving.run(),
                     volume_watch.run(core),
-                    monitors::run(leadership, stalls, is_full),
+                    monitors::run(leadership, addresses, stalls, is_full),
                     update_addresses(core, addresses),
                     acceptor.raft_thread.run(),
                     acceptor.follow_claim(),
                     acceptor.recognition.run(),
+                    link.run_pace(),
                 )
             };
             // These futures must be polled in this order and in one task: see `Checks::next`.
@@ -252,6 +255,16 @@ impl<R: AsyncRuntime> MemberHandle<R> {
     /// Whether the tree is too large for this member's volume or memory.
     pub fn is_low_on_space(&self) -> bool {
         self.parts.space.is_low()
+    }
+
+    /// The memory that this process should free, if it is about to be killed.
+    pub fn excess_memory_bytes(&self) -> Option<u64> {
+        self.parts
+            .space
+            .limits()
+            .memory
+            .filter(|_| self.parts.space.room() == Room::None)
+            .map(Memory::excess_bytes)
     }
 
     /// Replaces a proposed command by a refusal, unless it is applied. A copy that was already sent to a leader may

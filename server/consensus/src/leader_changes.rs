@@ -28,12 +28,14 @@ pub(crate) enum Motive {
     Distant = 6,
     Stalled = 7,
     HungDisk = 8,
+    Uncalled = 9,
 }
 
 impl Motive {
     pub(crate) fn decode(frame: &[u8]) -> Self {
         use Motive::*;
-        let stated = [Requested, Shutdown, Reconfig, Diverged, LowOnSpace, Distant, Stalled, HungDisk];
+        let stated =
+            [Requested, Shutdown, Reconfig, Diverged, LowOnSpace, Distant, Stalled, HungDisk, Uncalled];
         stated.into_iter().find(|motive| frame.first() == Some(&(*motive as u8))).unwrap_or_default()
     }
 
@@ -47,6 +49,7 @@ impl Motive {
             Self::LowOnSpace => "because it had too little room for the tree",
             Self::Distant => "because its network was slow",
             Self::Stalled => "because its writes were stalled",
+            Self::Uncalled => "because the other members could not connect to it",
             Self::HungDisk => "because its disk did not finish a flush",
         }
     }

@@ -46,7 +46,7 @@ use crate::replica::agreement::Agreement;
 use crate::runtime::detach;
 use crate::space::Space;
 use crate::space::log_room::LogRoom;
-use crate::transport::link_frame::FromLeader;
+use crate::transport::link_frame::{FromLeader, Room};
 
 use appends::{APPENDS_UNRESOLVED_MAX, Unresolved};
 use growth::GrowthQueue;
@@ -93,8 +93,12 @@ struct TermState<R: AsyncRuntime> {
     holding: bool,
     /// Whether this leader had no near quorum at the last check.
     is_distant: bool,
-    /// Members that have reported little room on their volumes.
-    low_on_space: BTreeSet<MemberId>,
+    /// Members that have reported little room, or none.
+    low_on_space: BTreeMap<MemberId, Room>,
+    /// When each member last asked for a lease, in milliseconds.
+    called_ms: BTreeMap<MemberId, u64>,
+    /// The time until which a member has asked to slow the writers.
+    slowed_until: Option<R::Instant>,
     /// The apply levels that members have reported with their links in this term.
     apply_levels: apply_level::Reports,
     /// The sequence of the last proposal to raise the apply level.
@@ -175,7 +179,9 @@ impl<R: AsyncRuntime> Leadership<R> {
             sync: SyncTracker::default(),
             holding: false,
             is_distant: false,
-            low_on_space: BTreeSet::new(),
+            low_on_space: BTreeMap::new(),
+            called_ms: BTreeMap::new(),
+            slowed_until: None,
             apply_levels,
             level_proposal: None,
             namesakes: Namesakes::default(),

@@ -33,6 +33,7 @@ mod log_size;
 mod member;
 mod membership;
 mod options;
+mod pace;
 mod proposals;
 mod raft;
 mod recognition;

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Notify;
-use zke_tree::MemberId;
+use zke_tree::{KEY_LEVEL, MemberId};
 
 use self::barriers::{Barriers, OpenBarriers};
 use self::serving::ServingState;
@@ -28,11 +28,12 @@ use self::touches::Touches;
 use crate::core::Core;
 use crate::leadership::Leadership;
 use crate::lease::renew_interval_ms;
+use crate::pace::{self, Pace, Sample, Step};
 use crate::runtime::detach;
 use crate::space::Space;
 use crate::transport::addresses::Addresses;
 use crate::transport::dials::first_answer;
-use crate::transport::link_frame::{FromLeader, ToLeader};
+use crate::transport::link_frame::{FromLeader, Room, ToLeader};
 use crate::transport::peer::{FrameStream, StreamKind, TOO_OLD, Transport as _};
 use crate::types::PeerNode;
 
@@ -54,6 +55,8 @@ pub(crate) struct LeaderLink<R: AsyncRuntime> {
     space: Arc<Space>,
     /// Notified when the next lease has to be requested.
     lease_due: Notify,
+    /// Notified when the leader should slow the writers.
+    is_behind: Notify,
 }
 
 /// The requests in progress on one link.
@@ -75,7 +78,16 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         barriers: Arc<Barriers>,
         space: Arc<Space>,
     ) -> LeaderLink<R> {
-        LeaderLink { core, addresses, leadership, serving, barriers, space, lease_due: Notify::new() }
+        LeaderLink {
+            core,
+            addresses,
+            leadership,
+            serving,
+            barriers,
+            space,
+            lease_due: Notify::new(),
+            is_behind: Notify::new(),
+        }
     }
 
     /// Keeps a link to the current leader until the process ends.
@@ -132,6 +144,38 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         }
     }
 
+    /// Asks the leader to slow the writers while the watchers of this member make it fall behind, until the process ends.
+    pub(crate) async fn run_pace(&self) {
+        let (core, mut pace) = (&self.core, Pace::default());
+        while !core.is_stopping() {
+            let step = pace.next(Sample {
+                now_ms: core.clock.boot_ms(),
+                committed: core.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index),
+                applied: core.replica.applied_index(),
+                deliveries: core.replica.observer().deliveries(),
+            });
+            match step {
+                Step::Rest => core.replica.many_deliveries.notified().await,
+                // The writers of a leader wait for its own work anyway.
+                _ if core.raft.is_leader() || !self.leader_knows_strain() => {}
+                Step::Sample => {}
+                Step::SlowWriters => self.is_behind.notify_one(),
+                Step::ShedWatchers => core.replica.observer().shed_watchers(),
+            }
+            R::sleep(Duration::from_millis(pace::SAMPLE_MS)).await;
+        }
+    }
+
+    // For 0.6.0: its leader closes the link after a frame that it does not know.
+    fn leader_knows_strain(&self) -> bool {
+        self.core.replica.summary().apply_level >= KEY_LEVEL
+    }
+
+    fn space_report(&self) -> ToLeader {
+        let room = self.space.room();
+        ToLeader::Space(if self.leader_knows_strain() { room } else { room.min(Room::Low) })
+    }
+
     fn leader_address(&self) -> Option<(MemberId, PeerNode)> {
         let metrics = self.core.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -176,7 +220,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         };
         let mut metrics = self.core.watch_server();
         // The leader may still have the report of an earlier link or process.
-        if outgoing.send(self.space.report().encode()).await.is_err() {
+        if outgoing.send(self.space_report().encode()).await.is_err() {
             return in_flight;
         }
         // The first request is sent at once, because a member must not wait for a lease after a failover.
@@ -196,7 +240,8 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                     None
                 }
                 () = self.lease_due.notified() => Some(self.lease_request(&mut in_flight)),
-                () = self.space.changed() => Some(self.space.report()),
+                () = self.space.changed() => Some(self.space_report()),
+                () = self.is_behind.notified() => Some(ToLeader::Behind),
                 seen = self.core.replica.reports().next() => Some(ToLeader::State(seen)),
                 requests = self.barriers.take(), if in_flight.barriers.has_room() => in_flight.barriers.open(requests),
                 () = self.core.proposals.more_to_send() => {

@@ -29,13 +29,14 @@ use zke_tree::fault::is_on;
 
 use crate::core::Core;
 use crate::membership::chart_lists;
+use crate::membership::probe::{PROBE_DEADLINE, Trust};
 use crate::options::Configured;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::durable::Durable;
 use crate::runtime::latest::Latest;
 use crate::runtime::worker::Worker;
 use crate::transport::addresses::Addresses;
-use crate::transport::key::{Digest, Key, Trust};
+use crate::transport::key::{Digest, Key};
 use crate::transport::peer::Hello;
 use crate::types::PeerNode;
 
@@ -174,7 +175,9 @@ impl<R: AsyncRuntime> Recognition<R> {
         }
         let earlier = self.rounds.get().begun;
         self.wanted.notify_one();
-        self.rounds.until(|now| is_admitted().or((now.ended > earlier).then_some(Caller::Stranger))).await
+        let judged =
+            self.rounds.until(|now| is_admitted().or((now.ended > earlier).then_some(Caller::Stranger)));
+        R::timeout(2 * PROBE_DEADLINE + ROUND_PAUSE, judged).await.unwrap_or(Caller::Stranger)
     }
 
     /// Makes the next round also ask the sender of an announcement, if its address is that of a pod of this StatefulSet.
@@ -209,7 +212,6 @@ impl<R: AsyncRuntime> Recognition<R> {
             () = self.keep(stored) => {}
             () = self.ask_when_wanted() => {}
         }
-        self.rounds.set(Rounds { ended: u64::MAX, ..self.rounds.get() });
     }
 
     async fn keep(&self, stored: &StoredKey) {

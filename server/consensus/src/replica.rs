@@ -25,6 +25,7 @@ use self::age_clock::AgeClock;
 use self::agreement::Reports;
 use self::summary::StateSummary;
 use crate::lease::Touch;
+use crate::pace::DELIVERIES_MIN;
 use crate::proposals::Proposals;
 use crate::types::codec::term_of;
 use crate::types::{RaftEntry, RaftLogId, RaftStoredMembership};
@@ -68,6 +69,12 @@ pub trait Observer: Send + Sync + 'static {
     fn may_be_slow(&self, _operations: usize) -> bool {
         false
     }
+    /// The number of events that were queued for connections so far. Never blocks.
+    fn deliveries(&self) -> u64 {
+        0
+    }
+    /// Asks to close the connections with the most events, because they have slowed the writers for too long. Never blocks.
+    fn shed_watchers(&self) {}
     /// Called on the leader before it proposes to expire a session. `reporter` is the process that last reported the
     /// session in this term, and `reporting` are the processes that still send reports.
     fn expiring(&self, _session: SessionId, _reporter: Option<Origin>, _reporting: &[Origin]) {}
@@ -118,6 +125,8 @@ pub struct Replica {
     observer: Arc<dyn Observer>,
     applied_index: AtomicU64,
     applied_more: Notify,
+    /// Notified each time that the observer has delivered another [`DELIVERIES_MIN`] events.
+    pub(crate) many_deliveries: Notify,
     /// The number of installed snapshots. A read barrier from before an installation is not valid after it.
     installs: AtomicU64,
     /// Whether the state is only a stand-in. Changes under the write lock of the state.
@@ -150,6 +159,7 @@ impl Replica {
             observer,
             applied_index,
             applied_more: Notify::new(),
+            many_deliveries: Notify::new(),
             installs: AtomicU64::new(0),
             is_loading: AtomicBool::new(false),
             installed: Notify::new(),
@@ -282,7 +292,11 @@ impl Replica {
             }
         }
         if let Some(proposal) = proposal {
+            let delivered = self.observer.deliveries() / DELIVERIES_MIN;
             self.apply_proposal(&mut state, proposal);
+            if self.observer.deliveries() / DELIVERIES_MIN > delivered {
+                self.many_deliveries.notify_one();
+            }
             self.summary.lock().follow(&state, proposal);
             self.age.follow(state.now().age, term_of(&entry.log_id));
         } else {

@@ -3,7 +3,7 @@
 //! A member reports to its leader when the tree is too large for its share of the volume ([`Shares`]), because
 //! the tree has grown or because other files fill the volume. It reports the same when the tree is too large for its
 //! share of the memory. If the leader itself or a majority is short of
-//! space, the leader refuses writes that would grow the tree. Each of them gets an error in its place in the
+//! space, or if any voter is about to be killed for its memory, the leader refuses writes that would grow the tree. Each of them gets an error in its place in the
 //! order. Deletes, locks, ends of sessions and all other commands are still accepted.
 //!
 //! The folder divides a volume between the kinds of files, divides the memory, and tracks the room in the log.
@@ -15,7 +15,7 @@ pub(crate) mod snapshot_due;
 pub(crate) mod usage;
 pub(crate) mod volume_budget;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -29,7 +29,7 @@ use self::memory_budget::Memory;
 use self::usage::{Medium, Shortage, Usage};
 use self::volume_budget::Shares;
 use crate::replica::summary::TreeSize;
-use crate::transport::link_frame::ToLeader;
+use crate::transport::link_frame::Room;
 
 /// The error for writes that are refused for lack of space. ZooKeeper has no code for this, and this one is the
 /// closest.
@@ -39,6 +39,8 @@ pub(crate) const REFUSED: ErrorCode = ErrorCode::QuotaExceeded;
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
     pub shares: Shares,
+    /// `None` without a memory limit.
+    pub memory: Option<Memory>,
     /// The memory up to which the tree may grow. `None` without a memory limit.
     pub memory_bytes_max: Option<u64>,
     /// The same, if no client had a watch.
@@ -53,6 +55,7 @@ impl Limits {
             shares.sessions_bytes_max.min(memory.map_or(u64::MAX, Memory::sessions_bytes_max));
         Limits {
             shares,
+            memory,
             memory_bytes_max: memory.map(|memory| memory.tree_bytes_max(tree.memory_bytes)),
             memory_bytes_max_without_watches: memory
                 .map(|memory| memory.without_watches().tree_bytes_max(tree.memory_bytes)),
@@ -70,6 +73,16 @@ impl Limits {
 
     /// The shortage after the one `before`.
     fn shortage(self, tree: TreeSize, before: Option<Shortage>) -> Option<Shortage> {
+        if self.memory.is_some_and(|memory| memory.is_critical(before.is_some_and(|it| it.is_critical))) {
+            return Some(Shortage {
+                medium: Medium::Memory,
+                is_full: true,
+                by_watches: false,
+                is_critical: true,
+            });
+        }
+        // That state says nothing about the size of the tree.
+        let before = before.filter(|before| !before.is_critical);
         let shortage = self.usage(tree).shortage(before)?;
         let without_watches = Limits { memory_bytes_max: self.memory_bytes_max_without_watches, ..self };
         let remaining = without_watches.usage(tree).shortage(before);
@@ -101,8 +114,12 @@ impl Space {
         self.changed.notified().await;
     }
 
-    pub(crate) fn report(&self) -> ToLeader {
-        ToLeader::Space { low: self.is_low() }
+    pub(crate) fn room(&self) -> Room {
+        match self.shortage() {
+            Some(Shortage { is_critical: true, .. }) => Room::None,
+            Some(Shortage { is_full: true, .. }) => Room::Low,
+            _ => Room::Enough,
+        }
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -118,7 +135,7 @@ impl Space {
     }
 
     pub(crate) fn is_low(&self) -> bool {
-        self.shortage().is_some_and(|shortage| shortage.is_full)
+        self.room() != Room::Enough
     }
 
     pub(crate) fn count_refused(&self, refused: usize) {
@@ -132,11 +149,11 @@ impl Space {
 
     /// Records the result of a check. Returns true if this changes the shortage.
     pub(crate) fn note(&self, limits: Limits, tree: TreeSize) -> bool {
-        let (before, was_low) = (self.shortage(), self.is_low());
+        let (before, room) = (self.shortage(), self.room());
         let shortage = limits.shortage(tree, before);
         *self.limits.lock() = limits;
         *self.shortage.lock() = shortage;
-        if self.is_low() != was_low {
+        if self.room() != room {
             self.changed.notify_one();
         }
         shortage != before
@@ -147,10 +164,11 @@ impl Space {
 pub(crate) fn refuses_growth(
     leader: MemberId,
     voters: &BTreeSet<MemberId>,
-    low: &BTreeSet<MemberId>,
+    low: &BTreeMap<MemberId, Room>,
 ) -> bool {
-    let with_room = voters.difference(low).count();
-    low.contains(&leader) || 2 * with_room <= voters.len()
+    let with_room = voters.iter().filter(|id| !low.contains_key(id)).count();
+    let is_endangered = |id| low.get(id) == Some(&Room::None);
+    low.contains_key(&leader) || 2 * with_room <= voters.len() || voters.iter().any(is_endangered)
 }
 
 /// Replaces each command that `grows` by a refusal. Returns their number.
@@ -188,6 +206,7 @@ mod tests {
     #[test]
     fn growth_is_refused_if_the_leader_or_a_majority_is_short_of_space() {
         let voters = members(&[1, 2, 3]);
+        let with = |room, ids: &[u64]| ids.iter().map(|id| (MemberId(*id), room)).collect();
         for (low, refuses) in [
             (&[][..], false),
             (&[2], false),
@@ -197,10 +216,29 @@ mod tests {
             (&[2, 9], false),
             (&[1, 2, 3], true),
         ] {
-            assert_eq!(refuses_growth(MemberId(1), &voters, &members(low)), refuses, "{low:?}");
+            assert_eq!(refuses_growth(MemberId(1), &voters, &with(Room::Low, low)), refuses, "{low:?}");
         }
-        assert!(refuses_growth(MemberId(1), &members(&[1]), &members(&[1])));
-        assert!(!refuses_growth(MemberId(1), &members(&[1]), &members(&[])));
+        assert!(refuses_growth(MemberId(1), &members(&[1]), &with(Room::Low, &[1])));
+        assert!(!refuses_growth(MemberId(1), &members(&[1]), &with(Room::Low, &[])));
+        assert_eq!(
+            [2, 9].map(|id| refuses_growth(MemberId(1), &voters, &with(Room::None, &[id]))),
+            [true, false]
+        );
+    }
+
+    #[test]
+    fn a_process_near_its_limit_has_no_room_however_small_its_tree_is() {
+        let tree = TreeSize { snapshot_bytes: 1, memory_bytes: 1 };
+        let limits = |used_mib: u64| {
+            let memory = Memory { limit_bytes: 1_000 << 20, used_bytes: used_mib << 20, watches_bytes: 0 };
+            Limits::of(Shares::of(1 << 40, 1 << 20, u64::MAX), Some(memory), tree)
+        };
+        let space = Space::new(limits(0));
+        let rooms = [930, 945, 930, 910].map(|used_mib| {
+            space.note(limits(used_mib), tree);
+            space.room()
+        });
+        assert_eq!(rooms, [Room::Enough, Room::None, Room::None, Room::Enough]);
     }
 
     #[test]

@@ -60,6 +60,12 @@ impl Timeouts {
         self.sync_limit_ms.max(HANG_MS_MAX)
     }
 
+    /// Returns how long a leader waits after the followers' leases have ended for lack of calls. A restarted member has
+    /// connected by then, and the rest of `syncLimit` is enough for a hand-over.
+    pub(crate) fn uncalled_ms(self) -> u64 {
+        (self.sync_limit_ms / 3).max(SUCCESSOR_WAIT_MS) + self.election_ms()
+    }
+
     /// Returns how long a flush may hang before its member is no longer ready.
     pub(crate) fn unready_ms(self) -> u64 {
         self.sync_limit_ms.max(UNDER_WAY_MS_MAX)

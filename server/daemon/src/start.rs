@@ -245,7 +245,11 @@ async fn serve(
     tokio::spawn(Arc::clone(&daemon).follow_settings());
     raft.spawn(Arc::clone(&daemon).run_in_chart());
     let running = Arc::clone(&daemon);
-    tokio::spawn(async move { running.run().await });
+    tokio::spawn(async move {
+        // This thread closes the connections when the lease ends, so it must not wait for a disk.
+        waits::forbid();
+        running.run().await;
+    });
     readiness::announce();
 
     let mut reset = None;

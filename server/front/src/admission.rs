@@ -10,6 +10,7 @@
 pub mod account;
 pub(crate) mod eviction;
 pub mod pool;
+pub(crate) mod shedding;
 pub mod thread_time;
 pub mod throttle;
 mod watch_room;

@@ -45,6 +45,8 @@ use crate::verdict::{Cause, CloseReason};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between closing two connections during a shortage of memory.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(200);
+/// The time in which the memory of closed connections returns to the system.
+const SHEDDING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Answers a question of the super user. Returns `None` while the process ends.
 pub type Insight = Box<dyn Fn(InsightQuery) -> Option<BoxFuture<'static, String>> + Send + Sync>;
@@ -149,6 +151,7 @@ impl<R: AsyncRuntime> Clients<R> {
     async fn run_periodic_checks(&self) {
         let mut interval = CHECK_INTERVAL;
         let mut before = self.uptime();
+        let mut shed_at = None;
         let mut enforced = self.auth_config();
         loop {
             R::sleep(interval).await;
@@ -161,6 +164,12 @@ impl<R: AsyncRuntime> Clients<R> {
                     interval = EVICTION_INTERVAL;
                     self.evict(direction, now);
                 }
+            }
+            if let Some(bytes) = self.member.excess_memory_bytes()
+                && shed_at.is_none_or(|at| now >= at + SHEDDING_INTERVAL)
+            {
+                shed_at = Some(now);
+                self.hub.shed_memory(bytes);
             }
             if let Some(changed) = self.auth_config_after(&enforced) {
                 enforced = changed;

@@ -15,6 +15,7 @@ mod children_text;
 pub mod client_origin;
 mod credentials;
 mod data_text;
+mod event_run;
 mod event_text;
 mod evidence;
 mod expensive;
@@ -35,6 +36,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, mem};
 
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 use zke_consensus::Busy;
 use zke_tree::WatchTable;
 use zke_wire::keeper::LongXids;
@@ -62,6 +64,7 @@ use unsent::Unsent;
 pub use children_text::ChildrenText;
 pub use credentials::SaslInput;
 pub use data_text::DataText;
+pub use event_run::{Delivery, OpenBatch};
 pub use event_text::{EventText, SharedEvents};
 pub use expensive::NoRoom;
 pub use outbox::Outbox;
@@ -137,6 +140,10 @@ struct Inner {
     /// Whether the writer was woken, or is about to be, and has not taken the outbox since.
     woken: bool,
     reader_waits: bool,
+    /// Whether the writer waits for the member's lease, so that the client cannot read.
+    is_held_back: bool,
+    /// The pool's turn for an answer without room, until that answer is sent.
+    long_turn: Option<OwnedSemaphorePermit>,
     /// The room that was too small for the answer to the next expensive read, or 0 if that read does not wait.
     too_small_bytes: usize,
     activity: Activity,
@@ -258,6 +265,8 @@ impl Connection {
                 sending: Transfer::default(),
                 woken: false,
                 reader_waits: false,
+                is_held_back: false,
+                long_turn: None,
                 too_small_bytes: 0,
                 account,
                 activity: Activity::begin(),
@@ -414,6 +423,7 @@ impl Inner {
             self.requests.set(0);
             self.outbox = Unsent::default();
             self.replies.set(0);
+            self.long_turn = None;
             signals.raise(Signal::Cut);
         }
     }

@@ -11,10 +11,11 @@
 
 mod injection;
 mod load;
+mod relief;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -27,10 +28,13 @@ use zke_tree::{Applied, Command, Event, LogIndex, Notices, Origin, Reply, State,
 use zke_wire::{EventKind, SessionId, WatcherEvent, Zxid, encode_event};
 
 use crate::admission::account::Accounts;
+use crate::admission::limits::Resource;
 use crate::admission::watch_turns::FEW_WATCHES;
 use crate::connection::client_origin::ClientOrigin;
 use crate::connection::pending::Pending;
-use crate::connection::{Access, CloseStage, Connection, ConnectionId, SharedEvents, Watches};
+use crate::connection::{
+    Access, CloseStage, Connection, ConnectionId, Delivery, OpenBatch, SharedEvents, Watches,
+};
 use crate::endings::{Endings, Evidence, request_mark};
 use crate::faults::Faults;
 use crate::telemetry::audit::Audit;
@@ -72,6 +76,10 @@ pub struct Hub {
     pub faults: OnceLock<Box<dyn Faults>>,
     /// Term of the last applied entry, or 0 before the first one in this process.
     term: AtomicU64,
+    /// The number of watches that events have triggered.
+    deliveries: AtomicU64,
+    /// Set by Raft's thread, which must not wait for the locks of connections.
+    must_shed: AtomicBool,
     stats: Arc<Stats>,
 }
 
@@ -91,6 +99,7 @@ struct Local {
 #[derive(Default)]
 struct Apply {
     encoded: BytesMut,
+    backlog: OpenBatch,
     watchers: Vec<Arc<Connection>>,
     to_wake: Vec<Arc<Connection>>,
 }
@@ -116,6 +125,8 @@ impl Hub {
             audit: OnceLock::new(),
             faults: OnceLock::new(),
             term: AtomicU64::new(0),
+            deliveries: AtomicU64::new(0),
+            must_shed: AtomicBool::new(false),
             stats,
         }
     }
@@ -373,9 +384,9 @@ impl Hub {
 
     /// Sends the events of one command to the connections that watch for them.
     fn send_events(&self, events: &[Event]) {
-        /// The number of events of a create or delete. If a command has more events, or long ones, the connections
+        /// The number of events of four creates or deletes. If a command has more events, or long ones, the connections
         /// share one encoded copy.
-        const FEW: usize = 2;
+        const FEW: usize = 8;
         const CHEAP: usize = 1 << 10;
         if events.len() <= FEW && events.iter().all(|event| event.cost() <= CHEAP) {
             events.iter().for_each(|event| self.deliver(event));
@@ -411,13 +422,14 @@ impl Hub {
     }
 
     fn count_watches(&self, event: &Event, watches: usize) {
+        self.deliveries.fetch_add(watches as u64, Relaxed);
         self.stats.record_watches(event.kind, watches);
         self.stats.watch_bytes.add((watches * event.path.len()) as u64);
     }
 
     fn deliver(&self, event: &Event) {
         let mut apply = self.apply.lock();
-        let Apply { encoded, watchers, to_wake } = &mut *apply;
+        let Apply { encoded, backlog, watchers, to_wake } = &mut *apply;
         let mut ids = self.watches.lock().trigger(event);
         self.count_watches(event, ids.len());
         if ids.is_empty() {
@@ -431,7 +443,8 @@ impl Hub {
         encoded.clear();
         let watcher_event = WatcherEvent { kind: event.kind, path: Arc::clone(&event.path) };
         encode_event(event.zxid, &watcher_event, encoded);
-        to_wake.extend(watchers.drain(..).filter(|watcher| watcher.deliver(event, encoded)));
+        let mut delivery = Delivery::new(encoded, backlog, self.accounts.pool(Resource::Replies));
+        to_wake.extend(watchers.drain(..).filter(|watcher| watcher.deliver(event, &mut delivery)));
     }
 
     /// Passes the result of a command to the connection that proposed it.
@@ -518,12 +531,23 @@ impl Observer for Hub {
         })
     }
 
+    fn deliveries(&self) -> u64 {
+        self.deliveries.load(Relaxed)
+    }
+
+    fn shed_watchers(&self) {
+        self.must_shed.store(true, Relaxed);
+    }
+
     fn entry_done(&self, state: &State, _: LogIndex) {
         self.note_election(state);
         self.reached(state);
     }
 
     fn unlocked(&self) {
+        if self.must_shed.swap(false, Relaxed) {
+            self.shed_busiest_watchers();
+        }
         let to_wake = &mut self.apply.lock().to_wake;
         Connection::wake_writers(to_wake);
         to_wake.clear();

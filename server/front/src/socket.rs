@@ -17,11 +17,13 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::OwnedSemaphorePermit;
 use zke_consensus::{AsyncRuntime, Serving};
 use zke_net::turn::end_turn;
 use zke_wire::ConnectRequest;
 use zke_wire::keeper::{Dialect, LONG_XIDS_VERSION};
 
+use crate::admission::limits::Resource;
 use crate::clients::Clients;
 use crate::connection::client_origin::ClientOrigin;
 use crate::connection::{Connection, NoRoom};
@@ -177,24 +179,42 @@ async fn admit_and_attach<R: AsyncRuntime>(
 async fn answer_expensive<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) {
     loop {
         connection.expensive_read_due().await;
-        let answered = loop {
-            {
-                let state = clients.member.state().read();
-                if clients.may_serve(connection) {
-                    break connection.answer_expensive(&state, &clients.hub.watches, clients.uptime());
-                }
-            }
-            Box::pin(clients.member.leased()).await;
-        };
-        connection.output_follows();
-        match answered {
-            Ok(()) => end_turn().await,
-            Err(NoRoom) => {
-                let _waits = clients.stats.answers_waiting.hold();
-                Box::pin(R::sleep(ROOM_INTERVAL)).await;
-            }
+        if try_answer(clients, connection, None).await.is_err() {
+            Box::pin(answer_with_room(clients, connection)).await;
+        }
+        end_turn().await;
+    }
+}
+
+/// Answers the next expensive read as soon as there is room, or else in its turn.
+async fn answer_with_room<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection) {
+    let _waits = clients.stats.answers_waiting.hold();
+    let mut own_turn = pin!(clients.hub.accounts.pool(Resource::Replies).long_turn());
+    loop {
+        let turn = R::timeout(ROOM_INTERVAL, own_turn.as_mut()).await.ok();
+        // With a turn, there is always room.
+        if try_answer(clients, connection, turn).await.is_ok() {
+            return;
         }
     }
+}
+
+async fn try_answer<R: AsyncRuntime>(
+    clients: &Clients<R>,
+    connection: &Connection,
+    turn: Option<OwnedSemaphorePermit>,
+) -> Result<(), NoRoom> {
+    let answered = loop {
+        {
+            let state = clients.member.state().read();
+            if clients.may_serve(connection) {
+                break connection.answer_expensive(&state, &clients.hub.watches, clients.uptime(), turn);
+            }
+        }
+        Box::pin(clients.member.leased()).await;
+    };
+    connection.output_follows();
+    answered
 }
 
 fn count_received<R: AsyncRuntime>(clients: &Clients<R>, connection: &Connection, frames: u64) {

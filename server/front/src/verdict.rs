@@ -75,6 +75,10 @@ pub enum CloseReason {
     Watches,
     #[error("the reply to a multiRead would have been longer than 16 MiB")]
     LongReply,
+    #[error("the member could not send the events in time")]
+    EventBacklog,
+    #[error("the member had nearly no memory left, and this connection held much of it")]
+    ServerMemory,
     #[error("the credentials were missing or wrong")]
     Credentials,
     #[error("its user was revoked")]

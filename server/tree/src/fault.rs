@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 56] = [
+pub const MUTANTS: [&str; 59] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -90,6 +90,9 @@ pub const MUTANTS: [&str; 56] = [
     "any-question-answered",
     "tolerated-for-ever",
     "key-not-stored",
+    "backlog-copied",
+    "uncalled-leader-stays",
+    "successor-not-called",
 ];
 
 /// Whether this mutant is enabled in this process.

@@ -77,6 +77,11 @@ impl Network {
         self.filter(to, &format!("-A INPUT -s {} -j DROP", from.address()))
     }
 
+    /// Drops the packets that arrive at this member's port for members. Its own calls still work.
+    pub fn block_calls_to(&self, member: usize) -> Result<()> {
+        self.filter(member, "-A INPUT -p tcp --dport 2888 -j DROP")
+    }
+
     /// Resets the connections of clients to this member when they next send data.
     pub fn reset_clients(&self, member: usize) -> Result<()> {
         let from = Side::Clients.address();

@@ -48,6 +48,20 @@ impl Connection {
         Some(replies)
     }
 
+    /// Reads until `expected` watch events have arrived, or the connection is closed. Returns their number.
+    pub async fn count_events(&mut self, expected: usize) -> usize {
+        let mut events = 0;
+        while events < expected
+            && let Some(chunk) = self.stream.incoming.recv().await
+        {
+            self.conversation.incoming.extend_from_slice(&chunk);
+            while let Some(message) = self.conversation.take().expect("a server sends valid frames") {
+                events += usize::from(matches!(message, Message::Event { .. }));
+            }
+        }
+        events
+    }
+
     /// Sends all requests in one write and returns their replies. Some are missing if the connection is closed first.
     pub async fn call(&mut self, requests: &[Request]) -> Vec<Reply> {
         let mut replies = Vec::new();

@@ -168,7 +168,12 @@ impl Nemesis {
         let others = || (0..count).filter(move |member| *member != one);
         let network = self.world.network();
         match self.random.random_range(0..8) {
-            0 | 1 => self.cut_off(one),
+            0 => self.cut_off(one),
+            1 if self.world.seed().is_multiple_of(2) => {
+                network.block_calls_to(one);
+                format!("member {one} takes no calls")
+            }
+            1 => self.cut_off(one),
             2 => {
                 network.cut(others().map(|to| (one, to)));
                 format!("nothing leaves member {one}")

@@ -57,6 +57,8 @@ struct Inner {
     listeners: BTreeMap<String, (usize, Member, ProcessTime)>,
     /// Blocked links: from, to.
     cut: BTreeSet<(usize, usize)>,
+    /// The members to which no other one can connect. Their own connections work in both directions.
+    uncalled: BTreeSet<usize>,
     weather: Weather,
     /// The additional round trip of each distant member.
     distances: BTreeMap<usize, Duration>,
@@ -83,6 +85,7 @@ impl SimNetwork {
             random: StdRng::seed_from_u64(seed),
             listeners: BTreeMap::new(),
             cut: BTreeSet::new(),
+            uncalled: BTreeSet::new(),
             weather: Weather::default(),
             distances: BTreeMap::new(),
             frame_limits: BTreeMap::new(),
@@ -123,8 +126,15 @@ impl SimNetwork {
         self.inner.lock().cut.extend(ways);
     }
 
+    /// Blocks the streams that other members open to this one, also the existing ones, as a firewall does.
+    pub fn block_calls_to(&self, member: usize) {
+        self.inner.lock().uncalled.insert(member);
+    }
+
     pub fn heal(&self) {
-        self.inner.lock().cut.clear();
+        let mut inner = self.inner.lock();
+        inner.cut.clear();
+        inner.uncalled.clear();
     }
 
     pub fn set_weather(&self, weather: Weather) {
@@ -172,6 +182,10 @@ impl SimNetwork {
         !self.inner.lock().cut.contains(&(from, to))
     }
 
+    fn takes_call(&self, caller: usize, called: usize) -> bool {
+        caller >= FIRST_CLIENT || caller == called || !self.inner.lock().uncalled.contains(&called)
+    }
+
     fn times_unplugged(&self, machine: usize) -> u64 {
         self.inner.lock().unplugged.get(&machine).copied().unwrap_or_default()
     }
@@ -188,7 +202,7 @@ impl SimNetwork {
     async fn reach(&self, from: usize, to: usize) -> io::Result<()> {
         // TCP, TLS and the hello need one round trip each.
         SimRuntime::sleep(self.latency() + self.distance(from, to) * 3).await;
-        if self.connected(from, to) && self.connected(to, from) {
+        if self.connected(from, to) && self.connected(to, from) && self.takes_call(from, to) {
             return Ok(());
         }
         // The caller normally has a shorter deadline.
@@ -205,8 +219,8 @@ impl SimNetwork {
         let Ends { from, to, times_unplugged: (one, other) } = ends;
         let back = Ends { from: to, to: from, times_unplugged: (other, one) };
         let broken = Arc::new(AtomicBool::new(false));
-        SimRuntime::spawn(self.clone().carry(ends, broken.clone(), from_caller, to_listener));
-        SimRuntime::spawn(self.clone().carry(back, broken, from_listener, to_caller));
+        SimRuntime::spawn(self.clone().carry(ends, (from, to), broken.clone(), from_caller, to_listener));
+        SimRuntime::spawn(self.clone().carry(back, (from, to), broken, from_listener, to_caller));
         (callers_near, listeners_near)
     }
 
@@ -270,6 +284,7 @@ impl SimNetwork {
     async fn carry(
         self,
         ends: Ends,
+        (caller, called): (usize, usize),
         broken: Arc<AtomicBool>,
         mut from: mpsc::Receiver<Bytes>,
         to: mpsc::Sender<Bytes>,
@@ -291,7 +306,7 @@ impl SimNetwork {
             }
             let is_too_long =
                 self.inner.lock().frame_limits.get(&ends.from).is_some_and(|max| frame.len() > *max);
-            while is_too_long || !self.connected(ends.from, ends.to) {
+            while is_too_long || !self.connected(ends.from, ends.to) || !self.takes_call(caller, called) {
                 if to.is_closed() {
                     return;
                 }

@@ -16,6 +16,7 @@ use super::{Leadership, TermState};
 use crate::leadership::sequencer::Verdict;
 use crate::log_queue::Need;
 use crate::options::LEADER_LEASE_MS;
+use crate::pace;
 use crate::proposals::batch_check;
 use crate::runtime::detach;
 use crate::transport::link_frame::FromLeader;
@@ -33,6 +34,10 @@ const WRONG_BATCH_PAUSE: Duration = Duration::from_millis(500);
 const LEASE_POLL: Duration = Duration::from_millis(4);
 /// The time between two checks for a near quorum, which can be missing for hours.
 const NEAR_POLL: Duration = Duration::from_millis(20);
+/// The time for which one request of a member slows the writers: until just after its next one.
+const SLOWED_FOR: Duration = Duration::from_millis(2 * pace::SAMPLE_MS);
+/// The longest wait of one batch for a member that is behind. No write then counts as stalled, and no session expires.
+const SLOWED_MAX: Duration = Duration::from_millis(500);
 
 /// An append whose result is not known yet.
 pub(super) struct Unresolved<R: AsyncRuntime> {
@@ -52,6 +57,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         encoded: Bytes,
     ) -> io::Result<Option<u64>> {
         self.wait_for_near_quorum(term).await;
+        self.wait_while_slowed(term).await;
         let Some(()) = self.log_queue.admit(encoded.len() as u64, Need::Room).await else { return Ok(None) };
         self.wait_for_lease(term).await;
         if !self.log_room.takes(encoded.len() as u64, self.space.shares()) {
@@ -95,6 +101,23 @@ impl<R: AsyncRuntime> Leadership<R> {
         let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
         write.await.map_err(io::Error::other)?;
         Ok(None)
+    }
+
+    /// Makes the batches that arrive in the next moments wait.
+    pub(super) fn slow_writers(&self, term: u64) {
+        self.in_term(term, |state| state.slowed_until = Some(R::Instant::now() + SLOWED_FOR));
+    }
+
+    async fn wait_while_slowed(&self, term: u64) {
+        let mut latest = None;
+        while let Some(until) = self.in_term(term, |state| state.slowed_until).flatten() {
+            let now = R::Instant::now();
+            let until = until.min(*latest.get_or_insert(now + SLOWED_MAX));
+            if until <= now {
+                return;
+            }
+            R::sleep_until(until).await;
+        }
     }
 
     /// Waits until a quorum answers quickly, or the term ends. Long entries and slow flushes delay answers, too, so only a

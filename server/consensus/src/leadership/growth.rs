@@ -19,6 +19,7 @@ use super::Leadership;
 use crate::space::lock_reserve::LockReserve;
 use crate::space::volume_budget::excess_bytes_max;
 use crate::space::{self, Limits};
+use crate::transport::link_frame::Room;
 
 /// A batch as it is written into the log.
 pub(super) struct Measured {
@@ -166,14 +167,15 @@ impl<R: AsyncRuntime> Leadership<R> {
         used.flatten().unwrap_or(0)
     }
 
-    /// Whether this member leads, and it or a majority of the voters has reported little room.
+    /// Whether this member leads, and refuses growth because of the room that members have reported.
     pub(crate) fn is_short_of_space(&self) -> bool {
         let state = self.state.lock();
-        // This is checked for every batch, and the set is nearly always empty.
-        let Some(low) = state.as_ref().map(|state| &state.low_on_space).filter(|low| !low.is_empty()) else {
-            return false;
-        };
+        // This is checked for every batch, and the map is nearly always empty.
+        let Some(state) = state.as_ref().filter(|state| !state.low_on_space.is_empty()) else { return false };
         let voters = self.core.raft.voter_ids().map(MemberId).collect();
-        space::refuses_growth(self.core.member.id(), &voters, low)
+        // A refusal no longer helps a member that has been killed.
+        let is_linked = |id: &MemberId| state.links.keys().any(|origin| origin.member == *id);
+        let now = |(id, room): (&MemberId, &Room)| (*id, if is_linked(id) { *room } else { Room::Low });
+        space::refuses_growth(self.core.member.id(), &voters, &state.low_on_space.iter().map(now).collect())
     }
 }

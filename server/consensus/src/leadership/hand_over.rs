@@ -77,6 +77,11 @@ impl<R: AsyncRuntime> Leadership<R> {
                 "handing leadership over because a majority needs {} ms or more to answer this \
                  member, which stops all writes: check its network", self.core.options.near_round_trip().as_millis()
             ),
+            Reason::Uncalled => tracing::error!(
+                %to,
+                "handing leadership over because the other members cannot connect to this one, although it reaches \
+                 them: allow incoming connections to its port for members"
+            ),
             Reason::Stalled => {
                 tracing::warn!(%to, "handing leadership over because writes or disk flushes are stalled")
             }
@@ -102,7 +107,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let (leader, membership, matched) = (core.member.id().0, core.membership(), core.matched());
         let last_index = *matched.get(&leader)?;
         let answered = core.raft.metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
-        let (near, with_room) = (self.near(), self.members_with_room());
+        let (near, with_room, callers) = (self.near(), self.members_with_room(), self.callers());
         let prompt = core.followers.lock().near(Duration::from_millis(CHECK_INTERVAL_MS), R::Instant::now());
         let tried = self.tried.lock().clone();
         let disk_of = |id| core.followers.lock().disk(MemberId(id));
@@ -114,6 +119,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             is_prompt: prompt.contains(&id),
             round_trip_ms: core.followers.lock().round_trip_ms(MemberId(id)),
             has_room: with_room.contains(&MemberId(id)),
+            has_called: callers.contains(&MemberId(id)),
             missing_entries: last_index.saturating_sub(matched.get(&id).copied().unwrap_or(0)),
             untried_ms: tried.get(&id).map_or(TRIED_MS, |at| to_ms(at.elapsed()).min(TRIED_MS)),
         };
@@ -134,7 +140,16 @@ impl<R: AsyncRuntime> Leadership<R> {
         let state = self.state.lock();
         let Some(state) = &*state else { return BTreeSet::new() };
         let linked = state.all_links().filter(|(_, link)| !link.is_closed()).map(|(origin, _)| origin.member);
-        linked.filter(|id| !state.low_on_space.contains(id)).collect()
+        linked.filter(|id| !state.low_on_space.contains_key(id)).collect()
+    }
+
+    /// Returns the linked members that may still have a lease.
+    fn callers(&self) -> BTreeSet<MemberId> {
+        let state = self.state.lock();
+        let Some(state) = &*state else { return BTreeSet::new() };
+        let since_ms = self.core.clock.boot_ms().saturating_sub(self.core.options.lease_ms());
+        let linked = state.links.keys().map(|origin| origin.member);
+        linked.filter(|id| state.called_ms.get(id).is_some_and(|at_ms| *at_ms >= since_ms)).collect()
     }
 
     /// Holds back new proposals, or accepts them again. When they are accepted again, every origin is asked to resend

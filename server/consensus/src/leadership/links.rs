@@ -20,7 +20,7 @@ use crate::lease::{LeaseRequests, Touch};
 use crate::proposals::proposer::Batch;
 use crate::replica::agreement::{DigestReport, Verdict};
 use crate::runtime::detach;
-use crate::transport::link_frame::{BARRIERS_OPEN_MAX, FromLeader, ToLeader};
+use crate::transport::link_frame::{BARRIERS_OPEN_MAX, FromLeader, Room, ToLeader};
 use crate::transport::peer::FrameStream;
 
 /// The pause between two attempts to grant a serving lease while no quorum has acknowledged this leader recently.
@@ -168,7 +168,8 @@ impl<R: AsyncRuntime> Leadership<R> {
                     });
                 }
                 ToLeader::State(seen) => self.on_state_report(term, origin.member, seen),
-                ToLeader::Space { low } => self.on_space_report(term, origin.member, low),
+                ToLeader::Space(room) => self.on_space_report(term, origin.member, room),
+                ToLeader::Behind => self.slow_writers(term),
                 ToLeader::Lease { sent_ms, touched } => {
                     self.touch(term, origin, &touched);
                     leases.add(sent_ms, R::Instant::now());
@@ -249,18 +250,25 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
     }
 
-    fn on_space_report(&self, term: u64, member: MemberId, low: bool) {
-        self.in_term(term, |state| {
-            if low {
-                state.low_on_space.insert(member);
-            } else {
-                state.low_on_space.remove(&member);
-            }
+    fn on_space_report(&self, term: u64, member: MemberId, room: Room) {
+        let before = self.in_term(term, |state| match room {
+            Room::Enough => state.low_on_space.remove(&member),
+            _ => state.low_on_space.insert(member, room),
         });
+        if room == Room::None && before.flatten() != Some(room) {
+            tracing::error!(
+                member = self.core.name_of(member.0),
+                "a member has nearly no memory left. While it is a voter, writes that grow the tree are refused. If \
+                 this lasts for a minute, restart that member, or raise its memory limit"
+            );
+        }
     }
 
     fn touch(&self, term: u64, origin: Origin, touched: &[Touch]) {
-        self.in_term(term, |state| state.sessions.touch(origin, touched));
+        self.in_term(term, |state| {
+            state.sessions.touch(origin, touched);
+            state.called_ms.insert(origin.member, self.core.clock.boot_ms());
+        });
     }
 }
 

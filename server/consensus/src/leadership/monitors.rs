@@ -1,6 +1,7 @@
-//! The monitors for a hanging disk, stalled writes, a full volume and a distant quorum. They only report: [`run`] gives
+//! The monitors for a hanging disk, stalled writes, a full volume, a distant quorum and blocked calls. They only report: [`run`] gives
 //! their report to [`succession`], and carries out its decision.
 
+mod calls;
 mod distance;
 pub(crate) mod flush_watch;
 pub(crate) mod stall;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 use openraft::AsyncRuntime;
 
+use self::calls::CallWatch;
 use self::distance::DistanceWatch;
 use self::flush_watch::{FlushObservation, FlushWatch, IsFull, Stalls};
 use self::stall::{CommitWatch, StallObservation, StallWatch, Stalled, count_ms};
@@ -20,13 +22,19 @@ use crate::leader_changes::Motive;
 use crate::runtime::checks::CHECK_INTERVAL_MS;
 use crate::runtime::detach;
 use crate::timeouts::UNDER_WAY_MS_MAX;
+use crate::transport::addresses::Addresses;
 
 /// The time after a hand-over attempt in which the same leader does not report a lack of space, in milliseconds. Writes
 /// are held back during each attempt.
 const SPACE_PAUSE_MS: u64 = 10_000;
 
 /// Checks this member until the process ends.
-pub(crate) async fn run<R: AsyncRuntime>(leadership: &Arc<Leadership<R>>, stalls: &Stalls, is_full: IsFull) {
+pub(crate) async fn run<R: AsyncRuntime>(
+    leadership: &Arc<Leadership<R>>,
+    addresses: &Arc<Addresses<R>>,
+    stalls: &Stalls,
+    is_full: IsFull,
+) {
     let core = &leadership.core;
     let (mut monitors, mut before_ms) = (Monitors::default(), core.clock.boot_ms());
     while !core.is_stopping() {
@@ -40,18 +48,28 @@ pub(crate) async fn run<R: AsyncRuntime>(leadership: &Arc<Leadership<R>>, stalls
             Decision::HandOver(reason) => {
                 monitors.space_pause_ms = SPACE_PAUSE_MS;
                 // The checks must continue, because a disk that hangs can block the transfer.
-                detach::<R>(hand_over(leadership.clone(), reason));
+                detach::<R>(hand_over(leadership.clone(), addresses.clone(), reason));
             }
             Decision::Exit => return stalls.hung.notify_one(),
         }
     }
 }
 
-async fn hand_over<R: AsyncRuntime>(leadership: Arc<Leadership<R>>, reason: Reason) {
+async fn hand_over<R: AsyncRuntime>(
+    leadership: Arc<Leadership<R>>,
+    addresses: Arc<Addresses<R>>,
+    reason: Reason,
+) {
+    if reason == Reason::Uncalled && !leadership.has_callable_quorum(&addresses).await {
+        return tracing::error!(
+            "no member takes new connections, so the followers serve no clients: allow connections to the port for members"
+        );
+    }
     let motive = match reason {
         Reason::Requested(_) => Motive::Requested,
         Reason::LowOnSpace => Motive::LowOnSpace,
         Reason::Distant => Motive::Distant,
+        Reason::Uncalled => Motive::Uncalled,
         Reason::Stalled => Motive::Stalled,
         Reason::HungDisk => Motive::HungDisk,
     };
@@ -71,6 +89,7 @@ struct Monitors {
     writes: StallWatch,
     commits: CommitWatch,
     distance: DistanceWatch,
+    calls: CallWatch,
     /// The time for which this member has led.
     led_ms: u64,
     /// The rest of [`SPACE_PAUSE_MS`].
@@ -124,6 +143,7 @@ impl Monitors {
             log_is_full,
             newly_stalled: writes_stalled || log_stalled,
             distant: self.distance.check(elapsed_ms, view),
+            uncalled: self.calls.check(elapsed_ms, timeouts.uncalled_ms(), view),
             low_on_space: leadership.space.is_low() && self.space_pause_ms == 0,
         }
     }

@@ -3,7 +3,7 @@
 //! Two rules keep the leadership from bouncing, although some faults of a member show only while it leads:
 //!
 //! - A leader that is only short of space still works. It hands over only to a near voter with room that it has not
-//!   tried yet.
+//!   tried yet. A leader that takes no calls tries each voter once, too.
 //! - A leader that does not work tries the near voters in turn, also those without room. So the leadership reaches one
 //!   that works, if there is any.
 //!
@@ -31,6 +31,7 @@ pub(super) struct Report {
     pub(super) log_is_full: bool,
     pub(super) newly_stalled: bool,
     pub(super) distant: bool,
+    pub(super) uncalled: bool,
     pub(super) low_on_space: bool,
 }
 
@@ -75,6 +76,8 @@ pub(super) struct Voter {
     pub(super) round_trip_ms: u64,
     /// Whether it has a link to the leader, and has not reported a volume without room.
     pub(super) has_room: bool,
+    /// Whether it has asked for a lease within the length of one.
+    pub(super) has_called: bool,
     pub(super) missing_entries: u64,
     /// The time since this process handed over to it because of a fault, at most [`TRIED_MS`].
     pub(super) untried_ms: u64,
@@ -94,6 +97,7 @@ pub(super) enum Reason {
     Requested(Option<u64>),
     LowOnSpace,
     Distant,
+    Uncalled,
     Stalled,
     HungDisk,
 }
@@ -111,6 +115,7 @@ pub(super) fn decide(report: Report, view: &View) -> Decision {
         (Reason::HungDisk, hangs && !report.log_is_full),
         (Reason::Stalled, (hangs || report.newly_stalled) && view.can_be_succeeded()),
         (Reason::Distant, report.distant),
+        (Reason::Uncalled, report.uncalled),
         (Reason::LowOnSpace, report.low_on_space && view.has_recent_quorum),
     ];
     let found = reasons.into_iter().find(|(reason, applies)| *applies && !rank(*reason, view).is_empty());
@@ -127,6 +132,7 @@ pub(super) fn rank(reason: Reason, view: &View) -> Vec<Voter> {
                 && voter.untried_ms == TRIED_MS
                 && !view.disk.is_healthier_than(voter.disk)
         }
+        Reason::Uncalled => voter.works() && voter.untried_ms == TRIED_MS,
         Reason::HungDisk if !voter.disk.is_healthier_than(view.disk) => false,
         // If the quorum is distant, a voter near this leader is just as far from it.
         Reason::Distant | Reason::Stalled | Reason::HungDisk => {
@@ -157,7 +163,7 @@ pub(super) fn choose(reason: Reason, ranked: &[Voter]) -> Option<Voter> {
 impl Reason {
     /// Whether the leader does not work.
     fn is_urgent(self) -> bool {
-        matches!(self, Reason::Distant | Reason::Stalled | Reason::HungDisk)
+        matches!(self, Reason::Distant | Reason::Uncalled | Reason::Stalled | Reason::HungDisk)
     }
 }
 
@@ -185,6 +191,12 @@ impl View {
     /// Whether the distant voters are a quorum. They may be near each other.
     pub(super) fn has_distant_quorum(&self) -> bool {
         self.is_quorum(None, Voter::is_distant)
+    }
+
+    /// Whether the others are a quorum that answers the leader, although those that call it are no quorum with it.
+    pub(super) fn is_uncalled(&self) -> bool {
+        self.is_quorum(None, |voter| voter.works() && voter.is_near)
+            && !self.is_quorum(Some(self.leader), |voter| voter.has_called)
     }
 
     /// Whether the others could continue without the leader, on better disks.

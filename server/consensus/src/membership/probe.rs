@@ -10,12 +10,12 @@ use zke_storage::Identity;
 use zke_tree::{EnsembleId, MemberId};
 
 use crate::transport::addresses::Addresses;
-use crate::transport::key::Trust;
+use crate::transport::key::Digest;
 use crate::transport::peer::Hello;
 use crate::types::PeerNode;
 use crate::types::codec::{DecodeError, Decoded, Decoder, put_blob, put_ensemble};
 
-const PROBE_DEADLINE: Duration = Duration::from_secs(1);
+pub(crate) const PROBE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// A server's report about its disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +49,37 @@ impl ProbeAnswer {
             ensemble: decoder.ensemble()?,
             name: decoder.string()?,
         })
+    }
+}
+
+/// The callers that a server recognises by itself. It ends the answer to a probe that has a key and no question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Trust {
+    /// The digest of its key, if it has one.
+    pub digest: Option<Digest>,
+    /// Whether it admits every caller.
+    pub is_open: bool,
+}
+
+impl Trust {
+    pub fn encode_after(&self, disk: &ProbeAnswer) -> Bytes {
+        let mut out = BytesMut::from(&disk.encode()[..]);
+        if let Some(digest) = self.digest {
+            out.put_slice(&digest.0);
+            out.put_u8(self.is_open.into());
+        }
+        out.freeze()
+    }
+
+    pub fn decode(bytes: Bytes) -> Decoded<(ProbeAnswer, Trust)> {
+        let mut decoder = Decoder::new(bytes, "probe answer");
+        let disk = ProbeAnswer::read(&mut decoder)?;
+        let trust = match decoder.is_at_end() {
+            true => Trust { digest: None, is_open: true },
+            false => Trust { digest: Some(Digest(decoder.array()?)), is_open: decoder.bool()? },
+        };
+        decoder.end()?;
+        Ok((disk, trust))
     }
 }
 

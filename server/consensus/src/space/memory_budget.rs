@@ -34,10 +34,21 @@ impl Memory {
     pub(crate) fn tree_bytes_max(self, tree_bytes: u64) -> u64 {
         let Memory { limit_bytes, used_bytes, .. } = self;
         let share = (limit_bytes / 5 * 4).saturating_sub(FIXED_BYTES).max(limit_bytes / 4);
-        // The process is about to be killed at nine tenths, where watches are refused too.
+        // Watches are refused at nine tenths too.
         let left = (tree_bytes + limit_bytes / 10 * 9).saturating_sub(used_bytes);
         // Clients that fill their pools must not stop the writes to a small tree.
         left.clamp(share / 2, share)
+    }
+
+    /// Whether the process is about to be killed, whatever holds its memory. This begins at 15 sixteenths of the limit, well
+    /// above the nine tenths at which watches and a large tree stop growing. If it `was` so, it ends at 92 %.
+    pub(crate) fn is_critical(self, was: bool) -> bool {
+        self.used_bytes > if was { self.limit_bytes / 100 * 92 } else { self.limit_bytes / 16 * 15 }
+    }
+
+    /// The memory above 85 % of the limit. Freeing it ends the danger, and leaves room for some growth.
+    pub(crate) fn excess_bytes(self) -> u64 {
+        self.used_bytes.saturating_sub(self.limit_bytes / 100 * 85)
     }
 
     pub(crate) fn without_watches(self) -> Memory {

@@ -25,6 +25,8 @@ pub struct Shortage {
     pub is_full: bool,
     /// Whether it would have more room without the clients' watches, so that this shortage would end.
     pub by_watches: bool,
+    /// Whether the process is about to be killed for its memory. The tree then counts as too large.
+    pub is_critical: bool,
 }
 
 impl Usage {
@@ -49,12 +51,19 @@ impl Usage {
             medium: self.medium,
             is_full,
             by_watches: false,
+            is_critical: false,
         })
     }
 }
 
 impl fmt::Display for Shortage {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_critical {
+            return out.write_str(
+                "this member has nearly no memory left: it closes the connections that hold the most, and writes that \
+                 grow the tree are refused. If this lasts for a minute, restart this member, or raise its memory limit",
+            );
+        }
         let (medium, remedy) = match self.medium {
             Medium::Volume => ("volume", "enlarge the volume, remove other files from it"),
             Medium::Memory if self.by_watches => (

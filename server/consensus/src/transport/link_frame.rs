@@ -32,10 +32,22 @@ pub enum ToLeader {
     /// Requests a serving lease. `sent_ms` is a time of the sender's own clock, and is returned unchanged. The
     /// news are sorted.
     Lease { sent_ms: u64, touched: Vec<Touch> },
-    /// Whether the sender is short of space on its volumes.
-    Space { low: bool },
+    /// The room that the sender has on its volumes and in its memory.
+    Space(Room),
+    /// Asks to slow the writers for a moment: see [`crate::pace`].
+    Behind,
     /// The digest of the sender's state.
     State(DigestReport),
+}
+
+/// What a member reports to its leader, with its number in the frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Room {
+    Enough = 0,
+    /// The tree is too large. With a full volume, the member waits, and the others can continue.
+    Low = 1,
+    /// The process is about to be killed for its memory.
+    None = 2,
 }
 
 /// Messages from the leader to a member.
@@ -88,10 +100,11 @@ impl ToLeader {
                 out.put_u32(numbers.len() as u32);
                 numbers.into_iter().for_each(|number| out.put_i64(number));
             }
-            ToLeader::Space { low } => {
+            ToLeader::Space(room) => {
                 out.put_u8(3);
-                out.put_u8((*low).into());
+                out.put_u8(*room as u8);
             }
+            ToLeader::Behind => out.put_u8(5),
             ToLeader::State(DigestReport { index, apply_level, digest }) => {
                 out.put_u8(4);
                 out.put_u64(index.0);
@@ -123,7 +136,11 @@ impl ToLeader {
                 let numbers: Vec<i64> = (0..count).map(|_| decoder.i64()).collect::<Result<_, _>>()?;
                 ToLeader::Lease { sent_ms, touched: touches_of(&numbers) }
             }
-            3 => ToLeader::Space { low: decoder.bool()? },
+            3 => {
+                let room = [Room::Enough, Room::Low, Room::None].get(usize::from(decoder.u8()?)).copied();
+                ToLeader::Space(room.ok_or_else(|| decoder.wrong())?)
+            }
+            5 => ToLeader::Behind,
             4 => ToLeader::State(DigestReport {
                 index: LogIndex(decoder.u64()?),
                 apply_level: decoder.u32()?,
@@ -228,7 +245,9 @@ mod tests {
                 sent_ms: 79,
                 touched: [Active, Reconnecting, Refused].map(|it| it.of(SessionId(9))).into(),
             },
-            ToLeader::Space { low: true },
+            ToLeader::Space(Room::Low),
+            ToLeader::Space(Room::None),
+            ToLeader::Behind,
             ToLeader::State(DigestReport { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
         ];
         for frame in to_leader {

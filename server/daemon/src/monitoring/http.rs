@@ -18,7 +18,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, options};
 use zke_consensus::{MemberStatus, Serving};
 
-use crate::chart::readiness::Readiness;
+use crate::config::{Ensemble, Role, Server};
 use crate::daemon::Daemon;
 use crate::monitoring::figures::{self, ByNamespace};
 use crate::monitoring::view;
@@ -62,21 +62,21 @@ async fn livez(State(daemon): State<Arc<Daemon>>) -> Answer {
     }
 }
 
-/// Reports whether this member has a vote, serves clients, and completes writes. The chart has [its own rules](Readiness).
+/// Reports whether this member has its vote, serves clients, and completes writes. The chart has its own rules.
 async fn readyz(State(daemon): State<Arc<Daemon>>) -> Answer {
-    match unready(&daemon).or_else(|| daemon.port_problem()) {
+    match unready(&daemon).await.or_else(|| daemon.port_problem()) {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }
 
 /// Returns why this member is not ready; `None` if it is.
-fn unready(daemon: &Daemon) -> Option<String> {
-    if daemon.clients.stop.is_cancelled() {
+async fn unready(daemon: &Daemon) -> Option<String> {
+    if daemon.clients.leaving.is_cancelled() {
         return Some("this process is stopping".to_owned());
     }
     let status = daemon.clients.member.status();
-    let problem = member_problem(daemon, &status);
+    let problem = member_problem(daemon, &status).await;
     match &daemon.in_chart {
         Some(pod) => pod.probe(&daemon.clients.member, &status, problem),
         None => problem,
@@ -84,16 +84,34 @@ fn unready(daemon: &Daemon) -> Option<String> {
 }
 
 /// Returns why this member does not serve, lacks its vote, or does not complete writes.
-fn member_problem(daemon: &Daemon, status: &MemberStatus) -> Option<String> {
+async fn member_problem(daemon: &Daemon, status: &MemberStatus) -> Option<String> {
     if let Serving::No(reason) = status.serving
         && !status.serving.is_ready()
     {
         return daemon.clients.member.swap().and_then(|swap| swap.problem()).or(Some(reason.to_string()));
     }
-    if !status.is_voter() && daemon.in_chart.as_ref().is_none_or(Readiness::needs_vote) {
+    if !status.is_voter() && needs_vote(daemon).await {
         return Some("this member has no vote yet".to_owned());
     }
     status.stalled.map(|reason| reason.to_string())
+}
+
+/// Whether this member is meant to vote. Under the operator, every member is.
+async fn needs_vote(daemon: &Daemon) -> bool {
+    match (&daemon.in_chart, &daemon.config.ensemble) {
+        (Some(pod), _) => pod.needs_vote(),
+        (None, Ensemble::ZooCfg { my_id, .. }) => {
+            let is_own_observer = |server: &Server| server.id == *my_id && server.role == Role::Observer;
+            !daemon
+                .clients
+                .member
+                .configuration()
+                .await
+                .1
+                .is_some_and(|all| all.servers().any(is_own_observer))
+        }
+        (None, Ensemble::Standalone | Ensemble::Managed(_)) => true,
+    }
 }
 
 async fn metrics_text(State(daemon): State<Arc<Daemon>>) -> Answer {

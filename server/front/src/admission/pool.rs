@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize};
 
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
 use super::limits::Size;
 pub use reservation::Reservation;
 use reservation::Waiting;
@@ -29,6 +31,8 @@ pub struct Pool {
     /// The bytes that reduce the room of all accounts.
     lent: Amount,
     waiting: Waiting,
+    /// See [`Pool::long_turn`].
+    long_turn: Arc<Semaphore>,
 }
 
 impl Pool {
@@ -45,6 +49,7 @@ impl Pool {
             used: Amount::default(),
             lent: Amount::default(),
             waiting: Waiting::default(),
+            long_turn: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -63,6 +68,12 @@ impl Pool {
     /// The used part of the capacity.
     pub fn lent(&self) -> usize {
         self.lent.get()
+    }
+
+    /// Waits for the right to exceed the room with one item. The callers get it one at a time, in the order of their arrival.
+    /// So no item is overtaken for ever, and none has to stop the others.
+    pub async fn long_turn(&self) -> OwnedSemaphorePermit {
+        Arc::clone(&self.long_turn).acquire_owned().await.expect("it is never closed")
     }
 
     /// Records a change of bytes that belong to no single account.

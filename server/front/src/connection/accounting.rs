@@ -55,6 +55,14 @@ impl Connection {
         Arc::clone(self.inner.lock().account.share(resource))
     }
 
+    /// Returns the memory of its requests and replies.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let inner = self.inner.lock();
+        inner.requests.bytes()
+            + inner.replies.bytes()
+            + inner.receiving.as_ref().map_or(0, |request| request.0)
+    }
+
     /// Records the reserved bytes and the progress of a long request, or that there is none.
     pub(crate) fn set_receiving(&self, request: Option<(usize, Transfer)>) {
         self.inner.lock().receiving = request.map(Box::new);

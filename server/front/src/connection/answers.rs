@@ -6,6 +6,7 @@ use std::time::Duration;
 use zke_tree::{Applied, Event, Reply, State};
 use zke_wire::{ConnectResponse, ErrorCode, SessionId, Zxid};
 
+use super::event_run::Delivery;
 use super::signals::Signal;
 use super::traffic::Answered;
 use super::{
@@ -140,12 +141,12 @@ impl Connection {
     }
 
     /// Queues an encoded watch event, unless this connection may not read the node of the event.
-    pub fn deliver(&self, event: &Event, encoded: &[u8]) -> bool {
+    pub fn deliver(&self, event: &Event, delivery: &mut Delivery<'_>) -> bool {
         let mut inner = self.inner.lock();
         if !inner.identities.may_read(&event.acl) {
             return false;
         }
-        self.push(&mut inner, 1, |_, out| out.extend_from_slice(encoded));
+        self.push_event(&mut inner, delivery);
         inner.wake(&self.signals)
     }
 

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use tokio::sync::OwnedSemaphorePermit;
 use zke_tree::State;
 
 use super::signals::Signal;
@@ -18,7 +19,7 @@ use crate::requests::Read;
 const ANSWER_BYTES: usize = 1 << 20;
 /// An answer up to this length never waits for memory. Most answers are shorter, and a socket accepts this much at
 /// once.
-const SHORT_ANSWER_BYTES: usize = 64 << 10;
+pub(super) const SHORT_ANSWER_BYTES: usize = 64 << 10;
 
 /// The error for an answer that must wait for memory, until clients have read other answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,13 +62,19 @@ impl Connection {
         }
     }
 
-    /// Answers the next expensive read, or a part of it, and the cheap ones after it.
+    /// Answers the next expensive read, or a part of it, and the cheap ones after it. With a `turn`, it may have any length.
     ///
     /// # Errors
     /// [`NoRoom`]; nothing was done.
-    pub fn answer_expensive(&self, state: &State, watches: &Watches, now: Duration) -> Result<(), NoRoom> {
+    pub fn answer_expensive(
+        &self,
+        state: &State,
+        watches: &Watches,
+        now: Duration,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), NoRoom> {
         let mut inner = self.inner.lock();
-        let max_bytes = inner.reply_room();
+        let max_bytes = if turn.is_some() { usize::MAX } else { inner.reply_room() };
         // Finding the length of a list can take a millisecond. If thousands of waiting reads repeated that, the threads
         // would have no time to send the answers that hold the memory.
         if max_bytes <= inner.too_small_bytes {
@@ -82,6 +89,9 @@ impl Connection {
         } else {
             inner.fifo.put_back(asked);
             inner.waits(arrival, &self.stats);
+        }
+        if turn.is_some() && !inner.outbox.is_empty() {
+            inner.long_turn = turn;
         }
         inner.wake(&self.signals);
         let waits = answered == ReadOutcome::TooLong;
@@ -237,13 +247,30 @@ mod tests {
         let (state, watches) = (state_with_large_node("/n"), Watches::new(WatchTable::new()));
         let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
         connection.read(arrival, Read::GetData { path: "/n".to_owned(), watch: false }, &state, &watches);
-        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Err(NoRoom));
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO, None), Err(NoRoom));
         // An evaluation in the empty state would give a short answer.
-        assert_eq!(connection.answer_expensive(&State::new(), &watches, Duration::ZERO), Err(NoRoom));
+        assert_eq!(connection.answer_expensive(&State::new(), &watches, Duration::ZERO, None), Err(NoRoom));
         assert!(!usage(&connection).waiting.is_zero());
         connection.share(Resource::Replies).change(2 << 20, 0);
-        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Ok(()));
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO, None), Ok(()));
         assert!(usage(&connection).waiting.is_zero());
+    }
+
+    #[test]
+    fn one_answer_at_a_time_exceeds_the_room_until_it_is_sent() {
+        let connection = connection_with_others(48 << 20);
+        let (state, watches) = (state_with_large_node("/n"), Watches::new(WatchTable::new()));
+        let arrival = Arrival { xid: 1, received: Instant::now(), bytes: 0 };
+        connection.read(arrival, Read::GetData { path: "/n".to_owned(), watch: false }, &state, &watches);
+        let share = connection.share(Resource::Replies);
+        let turn = || share.pool().long_turn().now_or_never();
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO, None), Err(NoRoom));
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO, turn()), Ok(()));
+        while usage(&connection).bytes > 0 {
+            assert!(turn().is_none());
+            connection.take_outbox(&mut BytesMut::new(), || Duration::ZERO);
+        }
+        assert!(turn().is_some());
     }
 
     #[test]
@@ -254,7 +281,7 @@ mod tests {
         let ops = (0..5_000).map(|_| ReadOp::GetData { path: "/".to_owned() }).collect();
         connection.read(arrival, Read::MultiRead { ops }, &state, &watches);
         connection.read(arrival, Read::Ping, &state, &watches);
-        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Ok(()));
+        assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO, None), Ok(()));
         assert!(connection.is_open());
         assert!(usage(&connection).bytes > OUTBOX_PAUSE_BYTES);
 
@@ -278,7 +305,7 @@ mod tests {
         }
         while connection.outstanding() > 0 {
             assert!(connection.expensive_read_due().now_or_never().is_some());
-            assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO), Ok(()));
+            assert_eq!(connection.answer_expensive(&state, &watches, Duration::ZERO, None), Ok(()));
             assert!(connection.is_open());
             assert!(connection.expensive_read_due().now_or_never().is_none(), "the client must read first");
             while usage(&connection).bytes > 0 {

@@ -6,17 +6,24 @@ use std::time::Duration;
 use bytes::BytesMut;
 use zke_tree::EventList;
 
+use super::event_run::{Delivery, EventRun};
 use super::event_text::{EventText, SharedEvents};
+use super::expensive::SHORT_ANSWER_BYTES;
 use super::signals::Signal;
 use super::unsent::LongText;
 use super::{CloseStage, Connection, Inner, OUTBOX_PAUSE_BYTES};
 use crate::auth::identity::Identities;
 use crate::telemetry::limit_log::Limit;
-use crate::verdict::Cause;
+use crate::verdict::{Cause, CloseReason};
 
 /// Events of one request up to this length are copied for each connection; longer ones are shared until they are
 /// written.
 const COPIED_EVENTS_BYTES: usize = 1 << 10;
+
+/// The same while the connection has a backlog: a shared text needs about as much memory.
+const COPIED_TO_BACKLOG_BYTES: usize = 256;
+/// A connection with this many bytes to send has a backlog, and shares further events with the others.
+const BACKLOG_BYTES: usize = 1 << 10;
 
 /// Initial size of the outbox: most answers fit into it.
 const FIRST_BYTES: usize = 256;
@@ -49,6 +56,14 @@ impl Inner {
 
     fn has_too_many_events(&self) -> bool {
         self.outbox.event_bytes() > self.replies.share().pool().size().connection_max
+    }
+
+    fn has_backlog(&self) -> bool {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("backlog-copied") {
+            return false;
+        }
+        self.outbox.len() >= BACKLOG_BYTES
     }
 
     fn own_bytes(&self) -> usize {
@@ -103,16 +118,36 @@ impl Connection {
         inner.replies.add(inner.own_bytes() - before);
     }
 
+    /// Queues one event that this connection may read.
+    pub(super) fn push_event(&self, inner: &mut Inner, delivery: &mut Delivery<'_>) {
+        inner.traffic.events += 1;
+        // Events are not shared while the pool is full, because clients that do not read would keep them in memory.
+        let has_room = || inner.replies.share().free() > 0;
+        let is_short = || inner.outbox.len() < inner.outbox_max_bytes();
+        if inner.ending >= CloseStage::Flushing || !inner.has_backlog() || !has_room() && is_short() {
+            return self.push(inner, 1, |_, out| out.extend_from_slice(delivery.encoded));
+        }
+        if !has_room() || inner.has_too_many_events() {
+            self.close_unread(inner);
+        } else if inner.outbox.extend_run(delivery) {
+            inner.traffic.bytes += delivery.encoded.len() as u64;
+        } else {
+            self.push_text(inner, LongText::Run(EventRun::of(delivery)));
+        }
+    }
+
     /// Queues events of one request, in their order and without those that this connection may not read. Returns
     /// whether the writer has to be woken.
     pub fn notify(&self, events: &Arc<SharedEvents>, lists: Vec<Arc<EventList>>) -> bool {
         let mut inner = self.inner.lock();
+        inner.traffic.events += lists.iter().map(|list| list.numbers.len() as u64).sum::<u64>();
         let mut text = EventText::new(Arc::clone(events), lists);
         let cost = text.cost();
         // Events are not shared while the pool is full, because clients that do not read would keep them in memory.
         let (share, size) = (inner.replies.share(), inner.replies.share().pool().size());
         let is_full = share.free() == 0;
-        if cost <= if is_full { size.allowance } else { COPIED_EVENTS_BYTES } {
+        let copied_max = if inner.has_backlog() { COPIED_TO_BACKLOG_BYTES } else { COPIED_EVENTS_BYTES };
+        if cost <= if is_full { size.allowance } else { copied_max } {
             let mut messages = 0;
             self.push(&mut inner, 0, |identities, out| {
                 (messages, _) = text.write_some(identities, usize::MAX, out);
@@ -128,8 +163,12 @@ impl Connection {
 
     pub(super) fn close_unread(&self, inner: &mut Inner) {
         if inner.ending < CloseStage::Cut {
-            self.stats.limits.note(Limit::UnreadReplies, self.peer.ip());
-            inner.trace.record_cause(Cause::Unread);
+            let (limit, cause) = match inner.is_held_back {
+                true => (Limit::EventBacklog, Cause::Member(CloseReason::EventBacklog)),
+                false => (Limit::UnreadReplies, Cause::Unread),
+            };
+            self.stats.limits.note(limit, self.peer.ip());
+            inner.trace.record_cause(cause);
             inner.end(CloseStage::Cut, &self.signals, &self.stats);
         }
     }
@@ -147,7 +186,7 @@ impl Connection {
     pub fn take_outbox(&self, out: &mut BytesMut, now: impl FnOnce() -> Duration) -> Outbox {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        inner.woken = false;
+        (inner.woken, inner.is_held_back) = (false, false);
         let had_output = !inner.outbox.is_empty();
         let messages = inner.outbox.take(&inner.identities, out);
         if messages > 0 {
@@ -155,6 +194,7 @@ impl Connection {
         }
         let (before, unwritten) = (inner.replies.bytes(), inner.own_bytes() + out.len());
         inner.replies.set(unwritten);
+        inner.long_turn.take_if(|_| inner.outbox.len() + out.len() < SHORT_ANSWER_BYTES);
         if unwritten < before && inner.fifo.is_expensive_next() {
             self.signals.raise(Signal::ExpensiveDue);
         }
@@ -177,6 +217,13 @@ impl Connection {
             CloseStage::Draining if !inner.fifo.is_empty() => Outbox::Wait,
             CloseStage::Draining | CloseStage::Flushing | CloseStage::Cut => Outbox::End,
         }
+    }
+
+    /// Records that the member keeps the next bytes back. Until the next call of `take_outbox`, the client is not slow.
+    pub fn hold_output(&self) {
+        let mut inner = self.inner.lock();
+        inner.is_held_back = true;
+        (inner.sending.progress_at, inner.sending.since) = (None, None);
     }
 
     /// Records that the socket has accepted some of the bytes, but not all.

@@ -14,6 +14,8 @@ pub(super) struct Traffic {
     pub requests: u64,
     pub bytes: u64,
     pub errors: u64,
+    /// Not part of the usage: see [`Connection::take_event_count`].
+    pub events: u64,
     /// Whether the usage was taken before. A measurement begins with that, so any other connection is new.
     was_taken: bool,
 }
@@ -54,10 +56,15 @@ impl Connection {
 
     /// Returns the usage since the previous call, without watches.
     pub(crate) fn take_usage(&self) -> Usage {
-        let next = Traffic { was_taken: true, ..Traffic::default() };
-        let Traffic { requests, bytes, errors, was_taken } =
-            mem::replace(&mut self.inner.lock().traffic, next);
+        let traffic = &mut self.inner.lock().traffic;
+        let next = Traffic { was_taken: true, events: traffic.events, ..Traffic::default() };
+        let Traffic { requests, bytes, errors, was_taken, .. } = mem::replace(traffic, next);
         Usage { requests, bytes, errors, connections: 1, watches: 0, new_connections: (!was_taken).into() }
+    }
+
+    /// Returns the number of events since the previous call.
+    pub(crate) fn take_event_count(&self) -> u64 {
+        mem::take(&mut self.inner.lock().traffic.events)
     }
 
     /// Returns the login that is charged with the load.

@@ -7,6 +7,7 @@ use bytes::BytesMut;
 
 use super::children_text::ChildrenText;
 use super::data_text::DataText;
+use super::event_run::{Delivery, EventRun};
 use super::event_text::EventText;
 use crate::auth::identity::Identities;
 
@@ -17,6 +18,7 @@ const PIECE_BYTES: usize = 32 << 10;
 /// A long message that is encoded only while it is sent, from data that is shared with other connections or the tree.
 pub enum LongText {
     Events(EventText),
+    Run(EventRun),
     Children(ChildrenText),
     /// Counts like encoded bytes, because it can keep data in memory that the tree no longer has.
     Data(DataText),
@@ -30,6 +32,8 @@ pub(super) struct Unsent {
     earlier_bytes: usize,
     answer_bytes: usize,
     event_bytes: usize,
+    /// The number of [`EventRun`]s in `earlier`.
+    runs: usize,
     /// The part of the encoded bytes that is left out of [`limited_bytes`](Self::limited_bytes).
     exempt_bytes: usize,
     /// The newest bytes, which are sent last.
@@ -62,7 +66,9 @@ impl Unsent {
     /// Length of the messages for this client alone. [`SharedEvents`](super::SharedEvents) are counted separately.
     /// Lists count up to `lists_max_bytes`, so that one huge list does not delay the reads of large nodes.
     pub fn own_bytes(&self, lists_max_bytes: usize) -> usize {
-        self.ready_bytes() + self.answer_bytes.min(lists_max_bytes)
+        self.ready_bytes()
+            + self.answer_bytes.min(lists_max_bytes)
+            + self.runs * size_of::<(BytesMut, LongText)>()
     }
 
     /// Approximate length of everything that is to be sent.
@@ -76,13 +82,36 @@ impl Unsent {
 
     pub fn push_text(&mut self, text: LongText) {
         *self.counted(&text) += text.len();
+        self.runs += usize::from(matches!(text, LongText::Run(_)));
         self.earlier_bytes += self.bytes.len();
         self.earlier.push_back((mem::take(&mut self.bytes), text));
+    }
+
+    /// Adds an event to the run at the end of the queue, if there is one that takes it.
+    pub fn extend_run(&mut self, delivery: &mut Delivery<'_>) -> bool {
+        let is_added = self.bytes.is_empty()
+            && self.earlier.back_mut().is_some_and(|(_, last)| match last {
+                LongText::Run(run) => run.extend(delivery),
+                _ => false,
+            });
+        self.event_bytes += if is_added { delivery.encoded.len() } else { 0 };
+        is_added
     }
 
     /// Moves the bytes that are to be sent next into `out`, which must be empty. Encodes at most one piece, and
     /// `out` stays empty if the client may read none of its events. Returns how many messages of long texts were written.
     pub fn take(&mut self, identities: &Identities, out: &mut BytesMut) -> u64 {
+        let mut messages = self.take_next(identities, out);
+        // A run is much shorter than a piece, and each write to the socket is a system call.
+        while out.len() < PIECE_BYTES
+            && matches!(self.earlier.front(), Some((before, LongText::Run(_))) if before.is_empty())
+        {
+            messages += self.take_next(identities, out);
+        }
+        messages
+    }
+
+    fn take_next(&mut self, identities: &Identities, out: &mut BytesMut) -> u64 {
         if let Some((before, text)) = self.earlier.front_mut() {
             if !before.is_empty() {
                 self.earlier_bytes -= before.len();
@@ -92,11 +121,13 @@ impl Unsent {
             }
             let (messages, more) = match text {
                 LongText::Events(text) => text.write_some(identities, PIECE_BYTES, out),
+                LongText::Run(run) => (run.write(out), false),
                 LongText::Children(text) => text.write_some(PIECE_BYTES, out),
                 LongText::Data(text) => (0, text.write_some(PIECE_BYTES, out)),
             };
             if !more && let Some((_, text)) = self.earlier.pop_front() {
                 *self.counted(&text) -= text.len();
+                self.runs -= usize::from(matches!(text, LongText::Run(_)));
                 self.exempt_bytes = self.exempt_bytes.min(self.ready_bytes());
                 zke_tree::shrink_queue(&mut self.earlier);
             }
@@ -110,7 +141,7 @@ impl Unsent {
 
     fn counted(&mut self, text: &LongText) -> &mut usize {
         match text {
-            LongText::Events(_) => &mut self.event_bytes,
+            LongText::Events(_) | LongText::Run(_) => &mut self.event_bytes,
             LongText::Children(_) => &mut self.answer_bytes,
             LongText::Data(_) => &mut self.earlier_bytes,
         }
@@ -121,6 +152,7 @@ impl LongText {
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Events(text) => text.cost(),
+            Self::Run(run) => run.bytes(),
             Self::Children(text) => text.bytes(),
             Self::Data(text) => text.bytes(),
         }

@@ -17,14 +17,13 @@ pub(super) async fn write<R: AsyncRuntime>(
 ) -> bool {
     let mut out = BytesMut::new();
     loop {
+        // Any byte would restart the client's timer. The last answers of a connection do no harm.
+        while !clients.may_serve(connection) && !connection.is_ending() {
+            connection.hold_output();
+            Box::pin(wait_during_hold(clients, connection)).await;
+        }
         match connection.take_outbox(&mut out, || clients.uptime()) {
-            Outbox::Wait => {
-                connection.output().await;
-                // Any byte would restart the client's timer. The last answers of a connection do no harm.
-                while !clients.may_serve(connection) && !connection.is_ending() {
-                    Box::pin(wait_during_hold(clients, connection)).await;
-                }
-            }
+            Outbox::Wait => connection.output().await,
             Outbox::Yield => end_turn().await,
             Outbox::End => return true,
             Outbox::Write => {

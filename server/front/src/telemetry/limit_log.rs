@@ -18,8 +18,9 @@ const INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Limit {
     #[error(
-        "the tree is too large for the volume or the memory of the leader or of a majority, so writes that \
-         grow it are refused: delete znodes, or add disk space or memory. zke status shows which is short"
+        "the tree is too large for the volume or the memory of the leader or of a majority, or one voter has \
+         nearly no memory left, so writes that grow it are refused: delete znodes, or add disk space or memory. \
+         zke status names the member that is short, and says whether to restart it"
     )]
     TreeSize,
     #[error(
@@ -91,10 +92,21 @@ pub enum Limit {
          ones: find their source, and block it in the firewall"
     )]
     SilentConnections,
+    #[error(
+        "this server cannot send watch events as fast as they occur, so it closes the connections of some \
+         watchers. These clients are not at fault: give the server more CPU and memory, or spread the watchers \
+         over more servers"
+    )]
+    EventBacklog,
+    #[error(
+        "this server is about to be killed for lack of memory, so it closes the connections that hold the most: \
+         raise its memory limit, or reduce the watches. zke top --sort watches shows who has them"
+    )]
+    ServerMemory,
 }
 
 impl Limit {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::TreeSize,
         Self::Ephemerals,
         Self::BatchReply,
@@ -109,6 +121,8 @@ impl Limit {
         Self::PartialRequests,
         Self::OpenFiles,
         Self::SilentConnections,
+        Self::EventBacklog,
+        Self::ServerMemory,
     ];
 
     pub fn name(self) -> String {

@@ -12,7 +12,9 @@ use zke_test_client::raw::{self, Raw};
 use zke_wire::{ErrorCode, EventKind, OpCode, Request, Response};
 
 use crate::ensemble::Members;
+use crate::fetch::get;
 use crate::members::LIMIT;
+use crate::members::slow_disk::http;
 
 /// The super user `super:test`, as ZooKeeper's users configure it. The clients here send no pings and never reconnect,
 /// so sessions and leases are long enough for the waits and elections of a busy machine.
@@ -52,7 +54,8 @@ fn an_observer_joins_gets_a_vote_and_the_leader_leaves_and_comes_back() {
     let first = lines(client.call(raw::watching(raw::get("/zookeeper/config"))));
     assert_eq!(first.len(), 3, "{first:?}");
 
-    let observer = members.start_fourth(ENABLED, "observer");
+    let (probes, http_lines) = http();
+    let observer = members.start_fourth(&format!("{ENABLED}{http_lines}\n"), "observer");
     client.send(1, &reconfig(Some(&observer), None));
     assert_eq!(client.event().1.kind, EventKind::NodeDataChanged);
     let with_observer = lines(Ok(client.reply(OpCode::Reconfig).1));
@@ -63,6 +66,7 @@ fn an_observer_joins_gets_a_vote_and_the_leader_leaves_and_comes_back() {
     joined.call(Request::Sync { path: "/".into() }).unwrap();
     assert_eq!(raw::data_of(joined.call(raw::get("/before"))).0, "data");
     joined.call(raw::create("/by-observer", "", 0)).unwrap();
+    wait_until("the observer is ready", LIMIT, || get(probes, "/readyz").0 == 200).unwrap();
 
     // A new server gets its vote after it has been in sync for a while. The answer arrives before clients time out.
     let participant = observer.replace(":observer;", ":participant;");

@@ -44,7 +44,12 @@ async fn grows(world: &World, path: &str) -> bool {
 }
 
 fn expect_shortage(world: &World, is_full: Option<bool>) {
-    let expected = is_full.map(|is_full| Shortage { medium: Medium::Memory, is_full, by_watches: false });
+    let expected = is_full.map(|is_full| Shortage {
+        medium: Medium::Memory,
+        is_full,
+        by_watches: false,
+        is_critical: false,
+    });
     assert_eq!(ALL.map(|member| world.member(member).status().shortage), [expected; 3]);
 }
 
@@ -91,12 +96,29 @@ fn other_uses_of_the_memory_stop_only_a_large_tree() {
     for (nodes, has_room) in [(6, true), (10, false)] {
         world::run(0, move |world| async move {
             start(&world, nodes).await;
-            set_memory(&world, &ALL, LIMIT_BYTES, LIMIT_BYTES).await;
+            set_memory(&world, &ALL, LIMIT_BYTES, LIMIT_BYTES / 100 * 93).await;
             assert_eq!(grows(&world, "/while").await, has_room);
             set_memory(&world, &ALL, LIMIT_BYTES, LIMIT_BYTES / 2).await;
             assert!(grows(&world, "/after").await);
         });
     }
+}
+
+#[test]
+fn no_tree_grows_while_one_running_voter_is_about_to_be_killed() {
+    world::run(0, |world| async move {
+        start(&world, 1).await;
+        let follower = if world.leader() == Some(1) { 2 } else { 1 };
+        for (percent, has_room) in [(95, false), (80, true), (95, false)] {
+            set_memory(&world, &[follower], LIMIT_BYTES, LIMIT_BYTES / 100 * percent).await;
+            assert_eq!(grows(&world, &format!("/at-{percent}")).await, has_room);
+        }
+        world.propose_and_wait(0, delete("/0")).await;
+        assert!(!world.exists(0, "/0"));
+        world.end(follower, End::Kill).await;
+        world.sleep(NOTICED).await;
+        assert!(grows(&world, "/after").await);
+    });
 }
 
 #[test]

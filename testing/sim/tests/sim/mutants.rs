@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 56] = [
+const FINDS: [Find; 59] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -157,6 +157,13 @@ const FINDS: [Find; 56] = [
     ),
     find_by_script("tolerated-for-ever", "KEY", "strangers::an_update_locks_a_stranger_out_after_the_delay"),
     find_by_script("key-not-stored", "KEY", "strangers::a_restarted_member_is_recognised_without_a_call"),
+    find_by_script(
+        "backlog-copied",
+        "QUIET",
+        "strain::a_burst_during_a_stall_disconnects_no_recursive_watcher",
+    ),
+    find_by_script("uncalled-leader-stays", "LIVE", "strain::a_leader_that_takes_no_calls_hands_over"),
+    find_by_script("successor-not-called", "LIVE", "strain::a_leader_stays_if_no_voter_takes_new_calls"),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

@@ -10,6 +10,9 @@ use crate::scene::Scene;
 /// The duration of a partition: longer than an election, and sometimes longer than a session timeout.
 const CUT_MS: std::ops::Range<u64> = 1_000..5_000;
 
+/// The time for which nobody can call the leader. In most runs, it hands over meanwhile.
+const UNCALLED_MS: std::ops::Range<u64> = 3_000..9_000;
+
 /// The shape of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Shape {
@@ -52,7 +55,11 @@ pub fn cuts(scene: &mut Scene) -> Result<()> {
             .inject_temporarily(&format!("{shape:?}"), CUT_MS, cut, |scene| scene.ensemble.network.heal())?;
         scene.pause_ms(500..2_000);
     }
-    Ok(())
+    let leader = scene.ensemble.leader()?;
+    let block = |scene: &mut Scene| scene.ensemble.network.block_calls_to(leader);
+    scene.inject_temporarily("the leader takes no calls", UNCALLED_MS, block, |scene| {
+        scene.ensemble.network.heal()
+    })
 }
 
 /// The pairs in which the first member cannot reach the second. The leader is first in `order`.

@@ -36,6 +36,7 @@ fn view_of(leader: u64, members: &[Faults]) -> View {
             is_prompt: is_near,
             round_trip_ms: 0,
             has_room: !faults.full,
+            has_called: true,
             missing_entries: 0,
             untried_ms: TRIED_MS,
         }
@@ -67,6 +68,7 @@ fn leaders(members: &[Faults], noise: &[u64]) -> Vec<u64> {
             log_is_full: false,
             newly_stalled: own.stalls,
             distant: view.has_distant_quorum(),
+            uncalled: false,
             low_on_space: own.full,
         };
         let Decision::HandOver(reason) = decide(report, &view) else { break };

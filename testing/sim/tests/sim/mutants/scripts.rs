@@ -3,6 +3,7 @@
 
 mod old_disks;
 mod stalls;
+mod strain;
 mod strangers;
 mod syncs;
 
