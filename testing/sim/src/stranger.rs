@@ -75,7 +75,7 @@ pub async fn impersonate(world: &World, member: usize) {
     for key in [None, Some(Key([0xee; 32]))] {
         for kind in StreamKind::ALL {
             let Some(stream) = open(world, member, kind, key).await else { continue };
-            assert_eq!(kind, StreamKind::Probe, "KEY: member {member} accepts the stream of a stranger");
+            assert!(kind == StreamKind::Probe, "KEY: member {member} accepts the stream of a stranger");
             // This asks for a promise to a late attempt at a first start.
             let answer = stream.call([&[2][..], &[0x7f; 16]].concat().into()).await;
             assert!(answer.is_err(), "KEY: member {member} has made a promise to a stranger");

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
-use zke_tree::{Command, MemberId};
+use zke_tree::{Command, MemberId, OLDEST_APPLY_LEVEL};
 
 use super::Leadership;
 use crate::options::Configured;
@@ -40,9 +40,15 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Raises the apply level if possible. Called when a member connects to the leader of `term`, and also regularly,
     /// so a lost proposal does no harm.
     pub(super) fn raise_apply_level(&self, term: u64) {
-        let (options, has_served) = (&self.core.options, self.core.replica.summary().has_served);
+        let options = &self.core.options;
+        let (has_served, level) = {
+            let known = self.core.replica.summary();
+            (known.has_served, known.apply_level)
+        };
         if !matches!(options.configured, Configured::ByOperator) || !has_served {
-            let delay_ms = if has_served { options.apply_level_delay_ms } else { 0 };
+            // A new ensemble can serve before all members have reported their levels.
+            let delay_ms =
+                if has_served && level > OLDEST_APPLY_LEVEL { options.apply_level_delay_ms } else { 0 };
             self.raise_apply_level_to(term, options.apply_level_max.unwrap_or(u32::MAX), delay_ms);
         }
     }

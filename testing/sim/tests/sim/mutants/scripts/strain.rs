@@ -50,9 +50,18 @@ fn a_leader_that_takes_no_calls_hands_over() {
             let leader = world.start_with_session(members).await;
             world.network().block_calls_to(leader);
             let others = || (0..members).filter(|member| *member != leader);
-            let is_over = || others().all(|member| world.serves(member)) && world.leader() != Some(leader);
-            assert!(world.holds_within(SYNC_LIMIT, is_over).await, "LIVE: the followers serve no clients");
-            let term = || others().map(|member| world.member(member).status().term).max();
+            let is_over = || others().all(|member| world.serves(member)) && !world.serves(leader);
+            let seen = |member| {
+                let status = world.member(member).status();
+                (status.term, status.role, status.serving)
+            };
+            let has_healed = world.holds_within(SYNC_LIMIT, is_over).await;
+            assert!(
+                has_healed,
+                "LIVE: {leader} takes no calls: {:?}",
+                Vec::from_iter((0..members).map(seen))
+            );
+            let term = || others().map(|member| seen(member).0).max();
             let before = term();
             world.sleep(3 * SYNC_LIMIT).await;
             assert!(is_over() && term() == before, "LIVE: the leadership has not settled");

@@ -40,7 +40,7 @@ fn a_restarted_member_is_recognised_without_a_call() {
             world.boot(member).await;
             world.network().refuse_calls(member);
             let answers = world.member(member).survey().await.len();
-            assert_eq!(answers, 3, "KEY: member {member} is taken for a stranger");
+            assert!(answers == 3, "KEY: member {member} is taken for a stranger");
             world.restart(member).await;
             world.wait_all_serving(DEADLINE).await;
         }
