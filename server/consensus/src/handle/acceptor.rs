@@ -14,7 +14,7 @@ use openraft::impls::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError, VoteResponse};
 use openraft::{AsyncRuntime, Snapshot};
 use zke_storage::{LogId, StorageError};
-use zke_tree::MemberId;
+use zke_tree::{MemberId, expect_apply_level};
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
 
@@ -91,7 +91,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
         };
         if let Some(ensemble) = hello.ensemble {
             if caller == Caller::Stranger {
-                return Err(Refusal::Stranger);
+                return Err(self.refusal_of_stranger(hello));
             }
             self.promises.caller.get_or_init(|| ensemble);
         }
@@ -120,6 +120,16 @@ impl<R: AsyncRuntime> Acceptor<R> {
         checked
             .map_err(|late| Refusal::Storage(StorageError::io("write to", "the data directory", late)))??;
         Ok(caller)
+    }
+
+    /// Returns the likely reason why the key of a caller is unknown.
+    fn refusal_of_stranger(&self, hello: &Hello) -> Refusal {
+        let own = self.core.member.identity().ensemble;
+        if own.is_some() && own != hello.ensemble {
+            return Refusal::WrongEnsemble;
+        }
+        let level = self.core.replica.summary().apply_level;
+        expect_apply_level(level, hello.newest_apply_level).map_or_else(Refusal::TooOld, |()| Refusal::Stranger)
     }
 
     /// Serves a stream whose hello was accepted, until one side ends it.

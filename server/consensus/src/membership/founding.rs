@@ -281,7 +281,7 @@ pub(crate) fn lacks_servers(listed: &[InitialServer], answers: &[Result<Answer, 
         |answer: &Answer| answer.disk.ensemble.is_some() || answer.record.has_seen_other_ensemble();
     let missing = missing(listed, answers);
     (!missing.is_empty() && !answers.iter().flatten().any(knows_ensemble)).then(|| {
-        format!("servers are missing: {missing}; a new ensemble needs all of them: check that they run")
+        format!("servers are missing: {missing}; a new ensemble needs all of them: check that they run, and that their lines in this server's file are right")
     })
 }
 

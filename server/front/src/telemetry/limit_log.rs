@@ -20,7 +20,7 @@ pub enum Limit {
     #[error(
         "the tree is too large for the volume or the memory of the leader or of a majority, or one voter has \
          nearly no memory left, so writes that grow it are refused: delete znodes, or add disk space or memory. \
-         zke status names the member that is short, and says whether to restart it"
+         zke status names the member that is short, and the remedy"
     )]
     TreeSize,
     #[error(
