@@ -14,9 +14,9 @@ use openraft::impls::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError, VoteResponse};
 use openraft::{AsyncRuntime, Snapshot};
 use zke_storage::{LogId, StorageError};
-use zke_tree::{MemberId, expect_apply_level};
 #[cfg(feature = "fault")]
 use zke_tree::fault::is_on;
+use zke_tree::{MemberId, expect_apply_level};
 
 use super::raft_thread::RaftThread;
 use crate::core::Core;
@@ -129,7 +129,8 @@ impl<R: AsyncRuntime> Acceptor<R> {
             return Refusal::WrongEnsemble;
         }
         let level = self.core.replica.summary().apply_level;
-        expect_apply_level(level, hello.newest_apply_level).map_or_else(Refusal::TooOld, |()| Refusal::Stranger)
+        expect_apply_level(level, hello.newest_apply_level)
+            .map_or_else(Refusal::TooOld, |()| Refusal::Stranger)
     }
 
     /// Serves a stream whose hello was accepted, until one side ends it.

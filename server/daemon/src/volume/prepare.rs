@@ -80,7 +80,7 @@ pub(crate) async fn open(config: &Config, disk: &RealDisk) -> Result<Prepared> {
     if let Some(files) = replaced {
         swap::expect_stopped(config, files).await?;
     }
-    let survey = Survey::of(config, old.as_deref());
+    let survey = Survey::of_locked(config, old.as_deref(), disk);
     let (verdict, state) = (verdict::of_start(&survey, config), survey.volume.state());
     let resumed = replaced.zip(survey.volume.swap.and_then(Result::ok));
     // The finding must outlast the log that shows it.

@@ -122,6 +122,17 @@ impl Survey {
                 Err(error) => Volume::without_directory(Err(error)),
             },
         };
+        Survey::with(volume, config, old)
+    }
+
+    /// Like [`Survey::of`], through the disk that a start has locked. Its reads wait for a file that another program has
+    /// leased, and show the liveness probe that the start makes progress.
+    pub fn of_locked(config: &Config, old: Option<&Files>, disk: &impl Disk) -> Survey {
+        Survey::with(Volume::read(disk, pod_volume(config), old.map(|old| old as &dyn OldFiles)), config, old)
+    }
+
+    fn with(volume: Volume, config: &Config, old: Option<&Files>) -> Survey {
+        let data_dir = &config.data_dir;
         let found = Found::of(config, matches!(volume.identity, Ok(None)));
         let zookeeper_dir = old.map_or(data_dir, |old| &old.place.data_dir).clone();
         let lacks_zookeeper = old.is_some_and(|old| {
