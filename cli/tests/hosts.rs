@@ -169,7 +169,7 @@ fn back_up(host: &Host) -> Result<()> {
 }
 
 fn upgrade(hosts: &[Host]) -> Result<()> {
-    let ([install, _], [hold, change, finish]) =
+    let ([install, _], [change, hold, finish]) =
         (steps("systemd", "## Install")?, steps("systemd", "## Upgrade")?);
     let process = || hosts[0].run("systemctl show --property=MainPID zkd");
     let before = process()?;
