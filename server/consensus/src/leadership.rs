@@ -97,8 +97,8 @@ struct TermState<R: AsyncRuntime> {
     low_on_space: BTreeMap<MemberId, Room>,
     /// When each member last asked for a lease, in milliseconds.
     called_ms: BTreeMap<MemberId, u64>,
-    /// The time until which a member has asked to slow the writers.
-    slowed_until: Option<R::Instant>,
+    /// The members that have asked to slow the writers, each with the time at which its request expires.
+    slowed_until: BTreeMap<MemberId, R::Instant>,
     /// The apply levels that members have reported with their links in this term.
     apply_levels: apply_level::Reports,
     /// The sequence of the last proposal to raise the apply level.
@@ -181,7 +181,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             is_distant: false,
             low_on_space: BTreeMap::new(),
             called_ms: BTreeMap::new(),
-            slowed_until: None,
+            slowed_until: BTreeMap::new(),
             apply_levels,
             level_proposal: None,
             namesakes: Namesakes::default(),

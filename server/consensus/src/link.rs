@@ -14,6 +14,7 @@ mod touches;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,8 +56,10 @@ pub(crate) struct LeaderLink<R: AsyncRuntime> {
     space: Arc<Space>,
     /// Notified when the next lease has to be requested.
     lease_due: Notify,
-    /// Notified when the leader should slow the writers.
-    is_behind: Notify,
+    /// Whether the leader should slow the writers.
+    is_behind: AtomicBool,
+    /// Notified when the leader has to be told that.
+    pace_due: Notify,
 }
 
 /// The requests in progress on one link.
@@ -86,7 +89,8 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             barriers,
             space,
             lease_due: Notify::new(),
-            is_behind: Notify::new(),
+            is_behind: AtomicBool::new(false),
+            pace_due: Notify::new(),
         }
     }
 
@@ -154,15 +158,19 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 applied: core.replica.applied_index(),
                 deliveries: core.replica.observer().deliveries(),
             });
+            // The writers of a leader wait for its own work anyway.
+            let may_ask = !core.raft.is_leader() && self.leader_knows_strain();
+            let is_behind = may_ask && matches!(step, Step::SlowWriters | Step::ShedWatchers);
+            if self.is_behind.swap(is_behind, Relaxed) || is_behind {
+                self.pace_due.notify_one();
+            }
+            if is_behind && step == Step::ShedWatchers {
+                core.replica.observer().shed_watchers();
+            }
             match step {
                 Step::Rest => core.replica.many_deliveries.notified().await,
-                // The writers of a leader wait for its own work anyway.
-                _ if core.raft.is_leader() || !self.leader_knows_strain() => {}
-                Step::Sample => {}
-                Step::SlowWriters => self.is_behind.notify_one(),
-                Step::ShedWatchers => core.replica.observer().shed_watchers(),
+                _ => R::sleep(Duration::from_millis(pace::SAMPLE_MS)).await,
             }
-            R::sleep(Duration::from_millis(pace::SAMPLE_MS)).await;
         }
     }
 
@@ -241,7 +249,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 }
                 () = self.lease_due.notified() => Some(self.lease_request(&mut in_flight)),
                 () = self.space.changed() => Some(self.space_report()),
-                () = self.is_behind.notified() => Some(ToLeader::Behind),
+                () = self.pace_due.notified() => Some(ToLeader::Behind(self.is_behind.load(Relaxed))),
                 seen = self.core.replica.reports().next() => Some(ToLeader::State(seen)),
                 requests = self.barriers.take(), if in_flight.barriers.has_room() => in_flight.barriers.open(requests),
                 () = self.core.proposals.more_to_send() => {

@@ -10,7 +10,9 @@ pub(crate) const SAMPLE_MS: u64 = 20;
 /// The number of deliveries after which sampling begins. They take about a millisecond.
 pub(crate) const DELIVERIES_MIN: u64 = 2_048;
 /// A member is behind if it has not applied what was committed this many samples ago.
-const SAMPLES: usize = 5;
+const LAG_SAMPLES: usize = 2;
+/// A member counts as stalled after this many samples with few deliveries. A busy machine can pause a thread for a while.
+pub(crate) const SAMPLES: usize = 15;
 /// The time for which a member slows the writers before it closes connections, in milliseconds.
 const SLOWED_MS_MAX: u64 = 30_000;
 /// The further time after it has closed some.
@@ -29,7 +31,7 @@ pub(crate) struct Sample {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// There are few events, so sampling can end.
+    /// There are few events, so sampling can end. Like the next step, it ends a request to slow the writers.
     Rest,
     Sample,
     SlowWriters,
@@ -49,12 +51,15 @@ impl Pace {
         self.slowed_ms = self.slowed_ms.saturating_sub(elapsed_ms / FORGET_DIVISOR);
         self.recent.push_back(now);
         let is_complete = self.recent.len() > SAMPLES;
-        let Some(earlier) = self.recent.pop_front_if(|_| is_complete) else { return Step::Sample };
-        if now.deliveries - earlier.deliveries < DELIVERIES_MIN {
+        let oldest = self.recent.pop_front_if(|_| is_complete).unwrap_or(self.recent[0]);
+        if now.deliveries - oldest.deliveries < DELIVERIES_MIN {
+            if !is_complete {
+                return Step::Sample;
+            }
             self.recent.clear();
             return Step::Rest;
         }
-        if now.applied >= earlier.committed {
+        if self.recent.iter().nth_back(LAG_SAMPLES).is_none_or(|earlier| now.applied >= earlier.committed) {
             return Step::Sample;
         }
         self.slowed_ms += SAMPLE_MS;
@@ -90,9 +95,22 @@ mod tests {
             let is_quiet = |step: &Step| matches!(step, Step::Rest | Step::Sample);
             assert!(steps(10, applied, deliveries).iter().all(is_quiet), "{case}");
         }
+        let mut pace = Pace::default();
+        let paused = |nth: u64| Sample {
+            now_ms: nth * SAMPLE_MS,
+            committed: 9,
+            applied: 0,
+            deliveries: nth.min(3) * 50_000,
+        };
+        let slowed = (0..100).filter(|nth| pace.next(paused(*nth)) == Step::SlowWriters).count();
+        assert_eq!(
+            slowed,
+            SAMPLES + 1,
+            "a pause of the apply thread ends the request only after some samples"
+        );
         let behind = steps(10, 1, 50_000);
         let first_ms = |step| behind.iter().position(|it| *it == step).unwrap() as u64 * SAMPLE_MS;
-        assert!(first_ms(Step::SlowWriters) <= 120);
+        assert!(first_ms(Step::SlowWriters) <= 60);
         assert!((30_000..45_000).contains(&first_ms(Step::ShedWatchers)));
     }
 }

@@ -292,11 +292,7 @@ impl Replica {
             }
         }
         if let Some(proposal) = proposal {
-            let delivered = self.observer.deliveries() / DELIVERIES_MIN;
             self.apply_proposal(&mut state, proposal);
-            if self.observer.deliveries() / DELIVERIES_MIN > delivered {
-                self.many_deliveries.notify_one();
-            }
             self.summary.lock().follow(&state, proposal);
             self.age.follow(state.now().age, term_of(&entry.log_id));
         } else {
@@ -324,11 +320,16 @@ impl Replica {
 
     fn apply_proposal(&self, state: &mut State, proposal: &Proposal) {
         let own = proposal.origin == self.origin;
-        let mut last_own = None;
+        let (mut last_own, mut delivered) = (None, self.observer.deliveries() / DELIVERIES_MIN);
         state.apply(proposal, &mut |state, applied| {
             #[cfg(feature = "fault")]
             let applied = crate::fault::told(applied);
             self.observer.applied(state, &applied, own);
+            // One entry can take a second, in which the leader would commit many more.
+            let before = std::mem::replace(&mut delivered, self.observer.deliveries() / DELIVERIES_MIN);
+            if delivered > before {
+                self.many_deliveries.notify_one();
+            }
             if own {
                 self.proposals.on_applied(&applied);
                 last_own = Some(applied.sequence);

@@ -9,7 +9,7 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::Instant as _;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, oneshot};
-use zke_tree::{Origin, Proposal};
+use zke_tree::{MemberId, Origin, Proposal};
 
 use super::growth::Measured;
 use super::{Leadership, TermState};
@@ -34,8 +34,8 @@ const WRONG_BATCH_PAUSE: Duration = Duration::from_millis(500);
 const LEASE_POLL: Duration = Duration::from_millis(4);
 /// The time between two checks for a near quorum, which can be missing for hours.
 const NEAR_POLL: Duration = Duration::from_millis(20);
-/// The time for which one request of a member slows the writers: until just after its next one.
-const SLOWED_FOR: Duration = Duration::from_millis(2 * pace::SAMPLE_MS);
+/// The time for which one request of a member slows the writers, if it then stalls.
+const SLOWED_FOR: Duration = Duration::from_millis(pace::SAMPLES as u64 * pace::SAMPLE_MS);
 /// The longest wait of one batch for a member that is behind. No write then counts as stalled, and no session expires.
 const SLOWED_MAX: Duration = Duration::from_millis(500);
 
@@ -103,20 +103,23 @@ impl<R: AsyncRuntime> Leadership<R> {
         Ok(None)
     }
 
-    /// Makes the batches that arrive in the next moments wait.
-    pub(super) fn slow_writers(&self, term: u64) {
-        self.in_term(term, |state| state.slowed_until = Some(R::Instant::now() + SLOWED_FOR));
+    pub(super) fn on_pace_report(&self, term: u64, member: MemberId, is_behind: bool) {
+        self.in_term(term, |state| match is_behind {
+            true => state.slowed_until.insert(member, R::Instant::now() + SLOWED_FOR),
+            false => state.slowed_until.remove(&member),
+        });
     }
 
     async fn wait_while_slowed(&self, term: u64) {
-        let mut latest = None;
-        while let Some(until) = self.in_term(term, |state| state.slowed_until).flatten() {
-            let now = R::Instant::now();
-            let until = until.min(*latest.get_or_insert(now + SLOWED_MAX));
-            if until <= now {
-                return;
-            }
-            R::sleep_until(until).await;
+        let is_slowed = |state: &mut TermState<R>| {
+            state.slowed_until.retain(|_, until| *until > R::Instant::now());
+            !state.slowed_until.is_empty()
+        };
+        let mut begun = None;
+        while self.in_term(term, is_slowed) == Some(true)
+            && begun.get_or_insert_with(R::Instant::now).elapsed() < SLOWED_MAX
+        {
+            R::sleep(LEASE_POLL).await;
         }
     }
 

@@ -169,7 +169,7 @@ impl<R: AsyncRuntime> Leadership<R> {
                 }
                 ToLeader::State(seen) => self.on_state_report(term, origin.member, seen),
                 ToLeader::Space(room) => self.on_space_report(term, origin.member, room),
-                ToLeader::Behind => self.slow_writers(term),
+                ToLeader::Behind(is_behind) => self.on_pace_report(term, origin.member, is_behind),
                 ToLeader::Lease { sent_ms, touched } => {
                     self.touch(term, origin, &touched);
                     leases.add(sent_ms, R::Instant::now());

@@ -34,8 +34,8 @@ pub enum ToLeader {
     Lease { sent_ms: u64, touched: Vec<Touch> },
     /// The room that the sender has on its volumes and in its memory.
     Space(Room),
-    /// Asks to slow the writers for a moment: see [`crate::pace`].
-    Behind,
+    /// Asks to slow the writers for a moment, or ends that: see [`crate::pace`].
+    Behind(bool),
     /// The digest of the sender's state.
     State(DigestReport),
 }
@@ -104,7 +104,7 @@ impl ToLeader {
                 out.put_u8(3);
                 out.put_u8(*room as u8);
             }
-            ToLeader::Behind => out.put_u8(5),
+            ToLeader::Behind(is_behind) => out.put_slice(&[5, (*is_behind).into()]),
             ToLeader::State(DigestReport { index, apply_level, digest }) => {
                 out.put_u8(4);
                 out.put_u64(index.0);
@@ -140,7 +140,7 @@ impl ToLeader {
                 let room = [Room::Enough, Room::Low, Room::None].get(usize::from(decoder.u8()?)).copied();
                 ToLeader::Space(room.ok_or_else(|| decoder.wrong())?)
             }
-            5 => ToLeader::Behind,
+            5 => ToLeader::Behind(decoder.bool()?),
             4 => ToLeader::State(DigestReport {
                 index: LogIndex(decoder.u64()?),
                 apply_level: decoder.u32()?,
@@ -247,7 +247,7 @@ mod tests {
             },
             ToLeader::Space(Room::Low),
             ToLeader::Space(Room::None),
-            ToLeader::Behind,
+            ToLeader::Behind(true),
             ToLeader::State(DigestReport { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
         ];
         for frame in to_leader {
