@@ -68,11 +68,10 @@ impl Member {
         *self.key.lock()
     }
 
-    /// Uses the key of the current leader from now on, if both have one.
-    pub(crate) fn adopt_key(&self, leaders: Option<Key>) {
-        if let Some((own, leaders)) = self.key.lock().as_mut().zip(leaders) {
-            *own = leaders;
-        }
+    /// Uses the key of the current leader from now on, if both have one. Returns whether that changed the key.
+    pub(crate) fn adopt_key(&self, leaders: Option<Key>) -> bool {
+        let mut key = self.key.lock();
+        key.as_mut().zip(leaders).is_some_and(|(own, leaders)| std::mem::replace(own, leaders) != leaders)
     }
 
     pub fn id(&self) -> MemberId {

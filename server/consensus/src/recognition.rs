@@ -214,13 +214,31 @@ impl<R: AsyncRuntime> Recognition<R> {
         }
     }
 
+    /// Takes the leader's key, and stores it before the leader's entries. So a member that has served is recognised after a
+    /// restart, even at an address that DNS does not have yet.
+    pub async fn adopt(&self, leaders: Option<Key>) {
+        if self.core.member.adopt_key(leaders)
+            && let Some(stored) = &self.stored
+        {
+            // After a failure, `keep` reports the error and tries again.
+            let _ = self.save(stored).await;
+        }
+    }
+
+    /// Stores the present key, unless the disk is still open.
+    async fn save(&self, stored: &StoredKey) -> Result<(), StorageError> {
+        let key = self.core.member.key();
+        #[cfg(feature = "fault")]
+        let key = key.filter(|_| !is_on("key-not-stored")).or(*stored.read());
+        if stored.read().is_some() || self.requires_key() {
+            stored.change(move |stored| *stored = key).await?;
+        }
+        Ok(())
+    }
+
     async fn keep(&self, stored: &StoredKey) {
         while !self.core.is_stopping() {
-            let key = self.core.member.key();
-            #[cfg(feature = "fault")]
-            let key = key.filter(|_| !is_on("key-not-stored")).or(*stored.read());
-            let is_due = stored.read().is_some() || self.requires_key();
-            if is_due && let Err(error) = stored.change(move |stored| *stored = key).await {
+            if let Err(error) = self.save(stored).await {
                 tracing::warn!(error = chain(&error), "cannot store the members' key: trying again");
                 R::sleep(SAVE_PAUSE).await;
             }

@@ -185,7 +185,7 @@ impl<R: AsyncRuntime> Acceptor<R> {
                 let mut frame = stream.incoming.recv().await?;
                 let disks = EnsembleDisks::take_from(&mut frame);
                 let request = inner.admit_append(from, number, frame, &stream).await?;
-                inner.core.member.adopt_key(key);
+                inner.recognition.adopt(key).await;
                 Some(((request, disks), (inner, stream)))
             },
         );
