@@ -8,6 +8,8 @@
 //! A client's certificate is admitted by the CAs and the revocations that are in use when its handshake ends, and only
 //! if these CAs include the one that the revocations are for.
 //!
+//! The certificates of ZkUsers count even with `ssl.clientAuth=none`. All others are then ignored.
+//!
 //! The caller limits the duration of handshakes, and this module their number. The host name of a client is never
 //! looked up or compared.
 
@@ -86,7 +88,9 @@ pub struct ClientTls {
 #[derive(Clone)]
 struct Trust {
     config: Arc<ServerConfig>,
-    /// The certificates with which `config` verifies clients.
+    /// Takes the place of a `config` that asks for no certificate, while a ZkUser has one.
+    for_users: Option<Arc<ServerConfig>>,
+    /// The certificates with which clients are verified.
     anchors: Vec<CertificateDer<'static>>,
     users: Option<UserCertificates>,
 }
@@ -175,7 +179,7 @@ impl ClientTls {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let used = self.current();
-        let mut handshake = pin!(timeout(HANDSHAKE_TIMEOUT, greeted.into_stream(Arc::clone(&used.config))));
+        let mut handshake = pin!(timeout(HANDSHAKE_TIMEOUT, greeted.into_stream(used.config())));
         let early = timeout(TURN, &mut handshake).await;
         drop(turn);
         let stream = match early {
@@ -190,12 +194,34 @@ impl ClientTls {
         }
     }
 
+    /// Returns the subject of the client's verified certificate, in ZooKeeper's format, and the certificate if a file with
+    /// users can revoke it.
+    pub fn client_identity(
+        &self,
+        stream: &TlsStream<PacedSocket>,
+        auth_config: &AuthConfig,
+    ) -> (Option<String>, Option<Arc<ClientCertificate>>) {
+        let leaf = stream.get_ref().1.peer_certificates().unwrap_or_default().first();
+        let leaf = leaf
+            .filter(|leaf| !verifier::is_ignored(leaf, self.settings.client_auth, &self.current().anchors));
+        let revocable = leaf.filter(|_| auth_config.accounts.is_some());
+        (
+            leaf.and_then(|leaf| subject::of(leaf)),
+            revocable.map(|leaf| Arc::new(ClientCertificate::new(leaf, auth_config))),
+        )
+    }
+
     fn current(&self) -> Arc<Trust> {
         Arc::clone(&self.current.read())
     }
 }
 
 impl Trust {
+    fn config(&self) -> Arc<ServerConfig> {
+        let has_holders = self.users.as_ref().is_some_and(|users| !users.holders.is_empty());
+        Arc::clone(self.for_users.as_ref().filter(|_| has_holders).unwrap_or(&self.config))
+    }
+
     /// Returns why a certificate is refused now, although the version `used` has verified it.
     fn refusal(&self, leaf: &CertificateDer<'_>, used: &Trust) -> Option<&'static str> {
         if self.anchors != used.anchors {
@@ -227,20 +253,6 @@ pub async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
     Ok(stream.peek(&mut first).await? == 1 && first == [HANDSHAKE])
 }
 
-/// Returns the subject of the client's verified certificate, in ZooKeeper's format, and the certificate if a file with
-/// users can revoke it.
-pub fn client_identity(
-    stream: &TlsStream<PacedSocket>,
-    auth_config: &AuthConfig,
-) -> (Option<String>, Option<Arc<ClientCertificate>>) {
-    let leaf = stream.get_ref().1.peer_certificates().unwrap_or_default().first();
-    let revocable = leaf.filter(|_| auth_config.accounts.is_some());
-    (
-        leaf.and_then(|leaf| subject::of(leaf)),
-        revocable.map(|leaf| Arc::new(ClientCertificate::new(leaf, auth_config))),
-    )
-}
-
 /// The contents of all files.
 #[derive(PartialEq, Eq)]
 struct Contents {
@@ -265,12 +277,18 @@ impl Contents {
 
     fn trust(&self, settings: &Tls, users: Option<UserCertificates>) -> Result<Trust, TlsError> {
         let config = self.server_config(settings, HostNames::Any)?;
-        let anchors =
-            if settings.client_auth == ClientAuth::None { Vec::new() } else { self.anchors(settings)? };
-        Ok(Trust { config, anchors, users })
+        let asks = settings.client_auth != ClientAuth::None;
+        let anchors = if asks || users.is_some() { self.anchors(settings)? } else { Vec::new() };
+        let for_users = (!asks && !anchors.is_empty()).then(|| self.build(settings, Some(HostNames::Any)));
+        Ok(Trust { config, for_users: for_users.transpose()?, anchors, users })
     }
 
     fn server_config(&self, settings: &Tls, names: HostNames) -> Result<Arc<ServerConfig>, TlsError> {
+        self.build(settings, Some(names).filter(|_| settings.client_auth != ClientAuth::None))
+    }
+
+    /// Builds a configuration that asks clients for a certificate, if `names` says how to verify one.
+    fn build(&self, settings: &Tls, names: Option<HostNames>) -> Result<Arc<ServerConfig>, TlsError> {
         let mut provider = provider(&settings.cipher_suites)?;
         // The suites decide which key of a store is used.
         provider.cipher_suites.retain(|suite| versions(settings.versions).contains(&suite.version()));
@@ -279,10 +297,11 @@ impl Contents {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(versions(settings.versions))
             .map_err(|error| TlsError::Setup(Box::new(error)))?;
-        let builder = match (settings.client_auth, &settings.trust_store) {
-            (ClientAuth::None, _) | (_, None) => builder.with_no_client_auth(),
-            (client_auth, Some(_)) => {
-                let verifier = ClientVerifier::new(self.anchors(settings)?, client_auth, names, &provider)?;
+        let builder = match names.filter(|_| settings.trust_store.is_some()) {
+            None => builder.with_no_client_auth(),
+            Some(names) => {
+                let verifier =
+                    ClientVerifier::new(self.anchors(settings)?, settings.client_auth, names, &provider)?;
                 builder.with_client_cert_verifier(Arc::new(verifier))
             }
         };

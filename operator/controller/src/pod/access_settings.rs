@@ -15,7 +15,8 @@ pub fn settings(ensemble: &Ensemble) -> impl Iterator<Item = (&'static str, Stri
     let (auth, tls) = (ensemble.auth(), ensemble.client_tls());
     let file = |name| format!("{ACCESS_PATH}/{name}");
     let has_client_cas = tls.is_some_and(|tls| tls.client_ca_secret_ref.is_some());
-    // The chart ignores certificates without a CA for them, and accepts none in place of a required password.
+    // The chart ignores certificates without a CA for them, and accepts none in place of a required password. zkd
+    // accepts those of ZkUsers in any case.
     let client_auth = match auth.require_client_cert {
         true => "need",
         false if ensemble.spec.chart_compatible && !has_client_cas => "none",

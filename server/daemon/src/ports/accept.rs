@@ -27,7 +27,7 @@ use crate::monitoring::four_letter;
 use crate::ports::fair::{Fair, Meter};
 use crate::process::workers::Worker;
 use crate::tls;
-use crate::tls::{MessageRecords, PacedSocket};
+use crate::tls::{ClientTls, MessageRecords, PacedSocket};
 
 /// Time limit for sending the answer to a four-letter word, and again for the bytes in the kernel before a connection is
 /// closed. The kernel's buffer needs this long at 70 kbit/s.
@@ -140,7 +140,8 @@ async fn begin(
             .await
             .map(|(client, first_message)| AcceptedClient::Plain(client, first_message)),
         Ok(Ok(Accepted::Tls(stream))) => {
-            let (subject, certificate) = tls::client_identity(&stream, &daemon.clients.auth_config());
+            let identity = |tls: &ClientTls| tls.client_identity(&stream, &daemon.clients.auth_config());
+            let (subject, certificate) = daemon.access.tls.as_ref().map(identity).unwrap_or_default();
             let client_origin = ClientOrigin { encrypted: true, subject, certificate, ..client_origin };
             listen(daemon, *stream, client_origin, until, resources)
                 .await

@@ -6,6 +6,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DistinguishedName, Error, RootCertStore};
 use rustls_pki_types::{CertificateDer, UnixTime};
+use zke_net::certificate::is_signed_by;
 
 use super::TlsError;
 use super::trust_store::TrustStore;
@@ -15,6 +16,7 @@ use crate::config::{ClientAuth, HostNames};
 #[derive(Debug)]
 pub struct ClientVerifier {
     trusted: TrustStore,
+    anchors: Vec<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
     client_auth: ClientAuth,
 }
@@ -35,7 +37,8 @@ impl ClientVerifier {
             all.add(anchor.clone()).map_err(|error| TlsError::Setup(Box::new(error)))?;
         }
         Ok(Self {
-            trusted: TrustStore::new(anchors, names, provider)?,
+            trusted: TrustStore::new(anchors.clone(), names, provider)?,
+            anchors,
             subjects: all.subjects(),
             client_auth,
         })
@@ -57,11 +60,23 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trusted.verify_chain(end_entity, intermediates, Usage::Client, now)?;
+        if !is_ignored(end_entity, self.client_auth, &self.anchors) {
+            self.trusted.verify_chain(end_entity, intermediates, Usage::Client, now)?;
+        }
         Ok(ClientCertVerified::assertion())
     }
 
     zke_net::forward_signature_checks!(trusted);
+}
+
+/// Whether a certificate neither identifies nor excludes its client. A server that asks only for the sake of ZkUsers must
+/// keep serving the clients that have always had another one.
+pub(super) fn is_ignored(
+    leaf: &CertificateDer<'_>,
+    client_auth: ClientAuth,
+    anchors: &[CertificateDer<'_>],
+) -> bool {
+    client_auth == ClientAuth::None && !anchors.iter().any(|anchor| is_signed_by(leaf, anchor))
 }
 
 /// Replaces the error of a handshake with its likely cause, for certificates that Java accepts and rustls refuses.

@@ -51,6 +51,10 @@ impl ClientCertificate {
         Self { der: der.into(), was_listed: is_listed(der, now).into() }
     }
 
+    pub(crate) fn is_of_user(&self) -> bool {
+        self.was_listed.load(Relaxed)
+    }
+
     pub(crate) fn is_revoked(&self, now: &AuthConfig) -> bool {
         let Some(users) = &now.certificates else { return false };
         if is_listed(&self.der, now) {

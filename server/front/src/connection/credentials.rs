@@ -174,7 +174,12 @@ impl Connection {
     }
 
     pub(crate) fn has_any_scheme(&self, schemes: &[String]) -> bool {
-        self.inner.lock().identities.has_any(schemes)
+        self.is_logged_in(&self.inner.lock().identities, schemes)
+    }
+
+    /// The certificate of a ZkUser is a login even where other certificates do not replace a password.
+    fn is_logged_in(&self, identities: &Identities, schemes: &[String]) -> bool {
+        identities.has_any(schemes) || self.certificate.as_ref().is_some_and(|own| own.is_of_user())
     }
 
     /// Whether the client needs one of these `schemes` to keep its session, and its login was revoked or refused.
@@ -186,14 +191,14 @@ impl Connection {
         let is_refused =
             inner.ignored_passwords > 0 || inner.trace.cause == Some(Cause::Member(CloseReason::Credentials));
         inner.trace.cause == Some(Cause::Member(CloseReason::Revoked))
-            || is_refused && !inner.identities.has_any(schemes)
+            || is_refused && !self.is_logged_in(&inner.identities, schemes)
     }
 
     /// Whether the client has authenticated by one of these schemes. If not, the request `xid` is refused and the
     /// connection ends.
     pub fn check_authenticated(&self, xid: i32, schemes: &[String]) -> bool {
         let mut inner = self.inner.lock();
-        if inner.identities.has_any(schemes) {
+        if self.is_logged_in(&inner.identities, schemes) {
             return true;
         }
         self.answer_credentials(&mut inner, xid, &Response::Error(ErrorCode::SessionClosedRequireSaslAuth));

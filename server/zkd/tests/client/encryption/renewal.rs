@@ -138,3 +138,31 @@ fn a_revoked_certificate_is_disconnected_also_after_its_ca_was_replaced() {
     wait_for_connections(2);
     assert!(ann.call(raw::get("/")).is_ok() && foreign.call(raw::get("/")).is_ok());
 }
+
+#[test]
+fn where_passwords_are_required_only_the_certificate_of_a_user_is_a_login() {
+    let (users, own) = (tempfile::NamedTempFile::new().unwrap(), Authority::new());
+    let [ann, revoked, forged] = [own.leaf("ann"), own.leaf("bob"), Authority::new().leaf("ann")];
+    let holder =
+        |pem: &String| zke_net::certificate::holder(&CertificateDer::from_pem_slice(pem.as_bytes()).unwrap());
+    // Not even a listed subject and key count without the signature of the CA.
+    let file =
+        serde_json::json!({"certificates": {"ca": own.pem(), "holders": [holder(&ann), holder(&forged)]}});
+    fs::write(&users, file.to_string()).unwrap();
+    let secure = Secure::start(&[
+        ("zookeeper.zke.usersFile", users.path().to_str().unwrap()),
+        ("zookeeper.ssl.clientAuth", "none"),
+        ("zookeeper.enforce.auth.enabled", "true"),
+        ("zookeeper.enforce.auth.schemes", "sasl"),
+    ]);
+    secure.write("ca.pem", &own.pem());
+    secure.server.daemon.access.reload();
+    let reads = |identity: Option<&String>| {
+        let client = session(secure.secure(), identity.map(String::as_str), &version::TLS13);
+        client.map(|mut client| client.call(raw::get("/")).is_ok())
+    };
+    assert_eq!(
+        [Some(&ann), Some(&revoked), Some(&forged), None].map(reads),
+        [Some(true), None, Some(false), Some(false)]
+    );
+}
