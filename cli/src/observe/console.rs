@@ -48,7 +48,11 @@ pub async fn run(target: &Target<'_>, asked: &Console, format: Format) -> Result
     let (member, summary) =
         best.ok_or_else(|| Exit::NotFound.because("no zkd answers, or none with this name: see zke status"))?;
     // For 0.6.0: its console is on the HTTP port.
-    let usual = if summary.version.contains("0.6.") { HTTP_PORT } else { CONSOLE_PORT };
+    let usual = if summary.version.trim_start_matches("3.9.5-zkd-").starts_with("0.6.") {
+        HTTP_PORT
+    } else {
+        CONSOLE_PORT
+    };
     let console_port = summary.console_port.unwrap_or(usual);
     let Route::Pod(cluster, _) = &member.route else {
         let port = asked.port.unwrap_or(console_port);
