@@ -1,5 +1,6 @@
 # A volume of the first class follows its pod to any node, as network storage does. A volume of the second stays on
-# the node where its first pod was scheduled, as a local disk does.
+# the node where its first pod was scheduled, as a local disk does. The third is like the first, but a mount takes 20 s
+# unless another pod on that node has the volume, as in a cloud.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:
@@ -25,5 +26,15 @@ metadata:
 provisioner: volumes.zkensemble.dev
 parameters:
   reach: node
+reclaimPolicy: Delete
+volumeBindingMode: WaitForFirstConsumer
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata:
+  name: zke-slow-to-attach
+provisioner: volumes.zkensemble.dev
+parameters:
+  attachSeconds: "20"
 reclaimPolicy: Delete
 volumeBindingMode: WaitForFirstConsumer

@@ -80,6 +80,9 @@ pub struct Publish {
     pub capability: Option<VolumeCapability>,
     #[prost(bool, tag = "6")]
     pub readonly: bool,
+    /// The parameters of the StorageClass.
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub volume_context: BTreeMap<String, String>,
 }
 
 #[derive(Message)]

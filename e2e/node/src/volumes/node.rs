@@ -7,6 +7,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -101,6 +103,12 @@ impl Node {
     }
 
     fn publish(&self, request: &Publish) -> Result<()> {
+        // A cloud attaches a volume to a node before the first pod there can mount it.
+        if let Some(seconds) = request.volume_context.get("attachSeconds")
+            && !is_mounted(&self.own("volumes").join(&request.volume_id))?
+        {
+            sleep(Duration::from_secs(seconds.parse()?));
+        }
         let _mounting = self.mounting.lock();
         let is_file_system = request.capability.as_ref().is_some_and(|capability| capability.mount.is_some());
         ensure!(is_file_system, Status::invalid_argument("the driver offers no block devices"));

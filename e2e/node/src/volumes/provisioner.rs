@@ -98,7 +98,7 @@ impl Provisioner<'_> {
                 "persistentVolumeReclaimPolicy": class["reclaimPolicy"],
                 "accessModes": spec["accessModes"],
                 "capacity": {"storage": size},
-                "csi": {"driver": DRIVER, "volumeHandle": name, "fsType": "xfs"},
+                "csi": {"driver": DRIVER, "volumeHandle": name, "fsType": "xfs", "volumeAttributes": class["parameters"]},
                 "nodeAffinity": (class["parameters"]["reach"] == "node").then_some(affinity),
             },
         });
