@@ -1,11 +1,13 @@
 //! The two steps of the move to the operator, as Argo CD renders them. `records/moved/` has the result.
 
 use std::collections::BTreeMap;
+use std::fs;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use zke_kit::checkout::Checkout;
 
-use super::{object, render};
+use super::{object, render, warnings};
 
 const LOGINS: &str = "auth.client.enabled=true,auth.client.serverUsers=a,auth.client.serverPasswords=b,auth.client.clientPassword=b";
 
@@ -65,6 +67,35 @@ fn argo_cd_prunes_nothing_that_zookeepers_chart_lacks_and_the_moved_members_need
         ensure!(options == "Prune=false", "{name}");
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn the_values_for_production_give_the_objects_of_the_checklist() -> Result<()> {
+    let examples = Checkout::find()?.path("examples");
+    let objects = |text: String| -> Result<Vec<Value>> {
+        text.split("\n---").map(|object| Ok(serde_saphyr::from_str(object)?)).collect()
+    };
+    let values = examples.join("production-values.yaml").display().to_string();
+    let wanted =
+        objects(fs::read_to_string(examples.join("production.yaml"))?.replace("main", "shop-zookeeper"))?;
+    for mode in ["ensemble.dropIn=false", "ensemble.moveToOperator=move"] {
+        let rendered = render(&["--values", &values, "--set", mode, "--set", "serviceAccount.name=zk"])?;
+        ensure!(warnings(&rendered)?.is_empty(), "{mode}: {:?}", warnings(&rendered));
+        let rendered = objects(rendered)?;
+        for object in &wanted {
+            let is_same = |it: &Value| it["kind"] == object["kind"] && includes(&it["spec"], &object["spec"]);
+            ensure!(rendered.iter().any(is_same), "{mode}: the chart lacks {object:#}");
+        }
+    }
+    Ok(())
+}
+
+fn includes(whole: &Value, part: &Value) -> bool {
+    match part.as_object() {
+        Some(fields) => whole.is_object() && fields.iter().all(|(key, value)| includes(&whole[key], value)),
+        None => whole == part,
+    }
 }
 
 #[test]
