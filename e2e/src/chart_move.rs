@@ -40,10 +40,15 @@ impl<'a> ChartMove<'a> {
         })
     }
 
-    /// Waits until the check has passed, and expects that it has restarted no member.
-    pub fn expect_checked(&self) -> Result<()> {
-        self.ensemble.wait_for_reason("Ready", "ReadyToMove")?;
-        self.expect_old_members()
+    /// Waits until the check has passed, and expects that it has restarted no member. Returns its message.
+    pub fn expect_checked(&self) -> Result<String> {
+        let message = self.ensemble.wait_for_reason("Ready", "ReadyToMove")?;
+        self.expect_old_members().map(|()| message)
+    }
+
+    /// Whether the spec asks only for the checks.
+    pub fn is_check_only(&self) -> Result<bool> {
+        Ok(self.ensemble.object()?["spec"]["bootstrap"]["chart"]["checkOnly"] == true)
     }
 
     /// Expects that the recorded pods still run.

@@ -203,7 +203,9 @@ spec:
                     properties:
                       checkOnly:
                         default: false
-                        description: Only check whether the move is possible, and stop no member.
+                        description: >-
+                          Only check whether the move is possible, and stop no member. It is ignored once
+                          the members were stopped.
                         type: boolean
                       existingClaim:
                         description: >-
@@ -4141,6 +4143,17 @@ spec:
                   absent.
                 nullable: true
                 type: string
+              stoppedChart:
+                description: Present from the stop of the chart's members until the ensemble serves.
+                nullable: true
+                properties:
+                  ensembleID:
+                    description: >-
+                      ID of the chart's ensemble. It tells the claims of the members from those of an
+                      earlier ensemble.
+                    nullable: true
+                    type: string
+                type: object
               storageSize:
                 description: |-
                   The last value of spec.storage.size that all volumes have reached. A later increase can be reverted to this
@@ -4287,6 +4300,8 @@ spec:
           rule: >-
             has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status)
             || !has(self.status.follow) || self.status.follow.phase == 'TakenOver'
+        - message: "the members of the chart have stopped, and their data is being copied: set ensemble.spec.bootstrap only after the ensemble is Ready"
+          rule: "!has(self.status) || !has(self.status.stoppedChart) || has(self.spec.bootstrap) && has(self.spec.bootstrap.chart)"
         - message: "bootstrap.chart needs chartCompatible: set it to true"
           rule: "!has(self.spec.bootstrap) || !has(self.spec.bootstrap.chart) || has(self.spec.chartCompatible) && self.spec.chartCompatible"
         - message: "chartCompatible cannot change after the ensemble has begun: with the chart, keep ensemble.moveToOperator as it was"

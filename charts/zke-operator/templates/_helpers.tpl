@@ -180,7 +180,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
   verbs: [create]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [get, list, watch, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 # The policies of others are read, so that ours opens nothing that they have closed.
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]

@@ -73,7 +73,9 @@ whether the spec names a backup, the name of the first claim.
 {{- $earlier := include "zke.served" (list $root $label) }}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (last .) | dig "metadata" "labels" $label "" }}
 {{- $runs := and $earlier (lookup "apps/v1" "StatefulSet" $namespace $earlier | dig "metadata" "labels" $label "") }}
-{{- if or $runs $claim (and $earlier (not (index . 1))) }}
+{{- if include "zke.hasMoved" $root }}
+  {{- fail (print "the ensemble " (include "zke.ensemble" $root) " has moved to the operator, and still needs the values of that move: keep ensemble.moveToOperator, ensemble.dropIn and ensemble.useOperator as they were") }}
+{{- else if or $runs $claim (and $earlier (not (index . 1))) }}
   {{- fail (print "the ensemble " (or $earlier $claim) " has its data without the operator: set ensemble.dropIn or ensemble.useOperator back, and follow \"Move to the operator\" in docs/tasks/chart-operations.md") }}
 {{- end }}
 {{- end }}

@@ -24,6 +24,28 @@ them.
 {{- end }}
 
 {{/*
+Like "zke.untilMoved", for an object without which the members cannot serve. Under Argo CD, the chart cannot refuse a `move`
+that skips the check, so such an object is never pruned.
+*/}}
+{{- define "zke.neverPruned" -}}
+{{- merge (include "zke.untilMoved" . | fromJson) (dict "argocd.argoproj.io/sync-options" "Prune=false") | toJson }}
+{{- end }}
+
+{{/* Prints "true" if the operator's members have served the data of this release, and their claims still exist. */}}
+{{- define "zke.hasMoved" -}}
+{{- $name := include "zke.ensemble" . }}
+{{- $found := "" }}
+{{- range (lookup "v1" "PersistentVolumeClaim" (include "zke.namespace" .) "").items }}
+  {{- $annotations := .metadata.annotations | default dict }}
+  {{- $isOurs := and (eq (dig "metadata" "labels" "zkensemble.dev/name" "" .) $name) (not .metadata.deletionTimestamp) }}
+  {{- if and $isOurs (eq (get $annotations "zkensemble.dev/restored-from") "chart") (eq (get $annotations "zkensemble.dev/initialized") "true") }}
+    {{- $found = "true" }}
+  {{- end }}
+{{- end }}
+{{- $found }}
+{{- end }}
+
+{{/*
 The annotations of an object that the members or their clients need after the move, as JSON. A commit that returns to
 ZooKeeper's chart lacks it, and Argo CD prunes even in a sync that fails.
 */}}
@@ -40,7 +62,7 @@ ZooKeeper's chart lacks it, and Argo CD prunes even in a sync that fails.
 {{- else }}
   {{- $set := lookup "apps/v1" "StatefulSet" $namespace $name }}
   {{- $first := lookup "v1" "PersistentVolumeClaim" $namespace (.values.persistence.existingClaim | default (print "data-" $name "-0")) }}
-  {{- $hasMoved := dig "metadata" "annotations" "zkensemble.dev/moved-to" "" $first }}
+  {{- $hasMoved := or (dig "metadata" "annotations" "zkensemble.dev/moved-to" "" $first) (include "zke.hasMoved" .root) }}
   {{- if dig "metadata" "labels" "zkensemble.dev/name" "" $set }}
     {{- if hasKey $set.spec.selector.matchLabels "app.kubernetes.io/name" }}
       {{- fail (print "the ensemble " $name " already runs under the operator: remove ensemble.moveToOperator, ensemble.dropIn and ensemble.useOperator") }}

@@ -9,6 +9,11 @@
 {{- with $translation.warnings }}{{ $_ := set $annotations "zkensemble.dev/chart-warnings" (join "\n" .) }}{{ end }}
 {{- /* A reverted commit must not stop the members that have the newest data. */}}
 {{- if include "zke.move" . }}{{ $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false" }}{{ end }}
+{{- if include "zke.move" . }}
+  {{- $unnamed := dict "size" true "storageClassName" true }}
+  {{- range keys (((.Values.ensemble).spec).storage | default dict) }}{{ $_ := unset $unnamed . }}{{ end }}
+  {{- with $unnamed }}{{ $_ := set $annotations "zkensemble.dev/unnamed-storage" (keys . | sortAlpha | join ",") }}{{ end }}
+{{- end }}
 {{- if include "zke.isDropIn" . }}{{ $_ := set $annotations "zkensemble.dev/drop-in" "true" }}{{ end }}
 {{- /* The schedule may arrive later, and its destination may have the data. */}}
 {{- if and (.Values.backup).enabled (include "zke.usesOperator" .) }}

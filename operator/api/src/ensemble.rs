@@ -60,6 +60,8 @@ const VERSION_CAN_RUN: &str = "!has(self.spec.version) || !has(self.status) || !
         .message("the data that bootstrap names is being copied: remove bootstrap once the ensemble is Ready, or delete this ZkEnsemble"),
     validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(self.status) || !has(self.status.follow) || self.status.follow.phase == 'TakenOver'")
         .message("the ensemble still follows ZooKeeper: remove bootstrap after zke take-over, or delete this ZkEnsemble"),
+    validation = Rule::new("!has(self.status) || !has(self.status.stoppedChart) || has(self.spec.bootstrap) && has(self.spec.bootstrap.chart)")
+        .message("the members of the chart have stopped, and their data is being copied: set ensemble.spec.bootstrap only after the ensemble is Ready"),
     validation = Rule::new("!has(self.spec.bootstrap) || !has(self.spec.bootstrap.chart) || has(self.spec.chartCompatible) && self.spec.chartCompatible")
         .message("bootstrap.chart needs chartCompatible: set it to true"),
     validation = Rule::new("!has(self.status) || !has(self.status.ensembleID) || (has(self.spec.chartCompatible) && self.spec.chartCompatible) == (has(oldSelf.spec.chartCompatible) && oldSelf.spec.chartCompatible)")

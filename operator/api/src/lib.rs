@@ -44,7 +44,7 @@ pub use backups::{copy, safety};
 pub use ensemble::auth::{AccessStatus, Auth, Kerberos, ServiceAccounts, UsersInKey};
 pub use ensemble::bootstrap::{
     ArchiveInAzure, ArchiveInGcs, ArchiveInS3, ArchiveOnClaim, Bootstrap, BootstrapRestore, FromChart,
-    Import, Restore, RestoredImage, ServerClaim,
+    Import, Restore, RestoredImage, ServerClaim, StoppedChart,
 };
 pub use ensemble::client_tls::{CertManager, ClientTls, IssuerRef, TlsMode, secure_client_port};
 pub use ensemble::extra_config::is_reserved_key;
@@ -141,6 +141,9 @@ pub const RESTORED_FROM_ANNOTATION: &str = "zkensemble.dev/restored-from";
 
 /// On the StatefulSet of the chart: the operator may delete it for a move, because Helm and Argo CD no longer do.
 pub const MAY_MOVE_ANNOTATION: &str = "zkensemble.dev/may-move";
+/// On the ZkEnsemble of a move: the fields of `spec.storage`, separated by commas, that the chart has filled in by itself. They
+/// must not give a member a smaller volume or another class.
+pub const UNNAMED_STORAGE_ANNOTATION: &str = "zkensemble.dev/unnamed-storage";
 /// On a sealed claim of the chart: the id of the ensemble that has continued with its data.
 pub const MOVED_TO_ANNOTATION: &str = "zkensemble.dev/moved-to";
 /// On a StatefulSet of the chart that `zke` has stopped: `COMMAND/REPLICAS`. The chart refuses upgrades while it is set.

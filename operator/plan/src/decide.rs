@@ -76,10 +76,13 @@ fn decide(observed: &Observed, desired: &Desired, operation: Option<&Operation>)
 fn choose_identity(observed: &Observed, desired: &Desired) -> Decision {
     let known: BTreeSet<_> = marked(observed).map(|(_, id)| id).collect();
     let mut known = known.into_iter();
+    // A move has compared its claims already.
+    let names_other_data =
+        desired.restore && observed.chart.is_none() && !observed.claims.values().any(|claim| claim.restored);
     match (known.next(), known.next()) {
         (None, _) => verify_before_start(observed, desired)
             .unwrap_or_else(|| begin(OperationKind::Bootstrap, desired.replicas, observed.fresh_ensemble_id)),
-        (Some(_), None) if desired.restore && !observed.claims.values().any(|claim| claim.restored) => {
+        (Some(_), None) if names_other_data => {
             let ordinals = marked(observed).map(|(ordinal, _)| ordinal).collect();
             Decision::Wait(Reason::VolumesInTheWay { ordinals })
         }

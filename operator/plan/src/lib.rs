@@ -60,7 +60,10 @@ mod update;
 
 pub use budget::min_available;
 pub use certificates::{Authority, Certificates, InUse, Phase, Renewal, TRUSTED_MAX};
-pub use chart::{Chart, ChartClaims, ChartLog, ChartMembers, NoNewest, newest_log, newest_log_so_far};
+pub use chart::{
+    Chart, ChartClaims, ChartLog, ChartMembers, ClaimJob, NoNewest, Rigour, ahead_of_serving, missing_seal,
+    newest_claim,
+};
 pub use cron::{Cron, InvalidCron, time_zone};
 pub use decide::plan;
 pub use fault::{Fault, FaultClocks, LOST_AFTER};

@@ -111,7 +111,11 @@ pub enum Step {
     },
     /// Read the whole archive that is to be restored.
     CheckArchive,
-    /// Delete the StatefulSet of the chart with its pods, but not its claims.
+    /// Create the new claims, and the Jobs that keep the volumes of the chart attached to their nodes.
+    PrepareMove,
+    /// Remove the id and the operation from the status, because the data of the chart must be copied again.
+    AbandonCopy,
+    /// Record the stop in the status, and delete the StatefulSet of the chart with its pods, but not its claims.
     StopChart {
         uid: String,
     },
@@ -317,6 +321,8 @@ impl Step {
             Self::MarkClaims { .. } => "MarkClaims",
             Self::Bootstrap { .. } => "Bootstrap",
             Self::CheckArchive => "CheckArchive",
+            Self::PrepareMove => "PrepareMove",
+            Self::AbandonCopy => "AbandonCopy",
             Self::StopChart { .. } => "StopChart",
             Self::SealChart => "SealChart",
             Self::MarkChartClaims { .. } => "MarkChartClaims",

@@ -102,6 +102,10 @@ pub enum Reason {
     ReadyToMove,
     /// A check for a move from the chart has failed, so its members are not stopped.
     MoveRefused,
+    /// The new claims of these members have data, and so may the claims of the chart.
+    MoveAmbiguous { ordinals: Vec<u32> },
+    /// The volumes for a move are not ready, so the members of the chart still run.
+    MovePreparing,
     /// The members of the chart have not ended yet.
     ChartStopping,
     /// A move cannot continue after the members of the chart have stopped.
@@ -179,6 +183,8 @@ impl Reason {
             Self::MoveChecking => "MoveChecking",
             Self::ReadyToMove => "ReadyToMove",
             Self::MoveRefused => "MoveRefused",
+            Self::MoveAmbiguous { .. } => "MoveAmbiguous",
+            Self::MovePreparing => "MovePreparing",
             Self::ChartStopping => "ChartStopping",
             Self::MoveInterrupted => "MoveInterrupted",
             Self::Sealing => "Sealing",
@@ -226,6 +232,7 @@ impl Reason {
                 | Self::ReplacingDataFailed
                 | Self::SourceChanged
                 | Self::MoveRefused
+                | Self::MoveAmbiguous { .. }
                 | Self::MoveInterrupted
                 | Self::SealFailed
                 | Self::CanaryFailed
@@ -480,13 +487,24 @@ impl fmt::Display for Reason {
                 "a check for the move from the Helm chart to the operator has failed, so the operator stops \
                  no member. Remove the cause: the operator repeats the checks by itself",
             ),
+            Self::MoveAmbiguous { ordinals } => write!(
+                formatter,
+                "the PVCs of the Helm chart may have data, and the operator's PVCs of {} have other data, so \
+                 the operator changes nothing. If the chart's members have begun empty after a rollback, \
+                 delete their StatefulSet and their PVCs. If the chart's members serve the data that your \
+                 applications need, delete the operator's PVCs",
+                Pods(ordinals)
+            ),
+            Self::MovePreparing => formatter.write_str(
+                "waiting until the volumes for the move are ready. The members of the Helm chart still run",
+            ),
             Self::ChartStopping => formatter.write_str(
                 "waiting for the members of the Helm chart to stop, so that the operator can copy their data",
             ),
             Self::MoveInterrupted => formatter.write_str(
-                "the move from the Helm chart to the operator cannot continue. The new members have served \
-                 no client, and the chart's PVCs still have all data. To return to the chart, or to begin \
-                 the move again, see \"Roll back\" in docs/reference/move-to-operator.md",
+                "the move from the Helm chart to the operator cannot continue, because the chart's PVCs \
+                 cannot be read. They are unchanged, and the new members have served no client. Remove the \
+                 cause, or see \"Give up\" in docs/reference/move-to-operator.md",
             ),
             Self::Sealing => formatter.write_str(
                 "waiting for the Jobs that seal the old PVCs of the Helm chart, so that no server can start \

@@ -115,6 +115,9 @@ pub struct Summary {
     pub watch_memory: Option<WatchMemory>,
     /// The number of sessions in the whole ensemble.
     pub sessions: Option<u64>,
+    /// The shortest timeout among these sessions. Only the chart's members report it, for a move to the operator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shortest_session_ms: Option<u64>,
     pub connections: u64,
     /// The value for `expect_ticket` of the call `CloseConnections`.
     pub close_ticket: u32,

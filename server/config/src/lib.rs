@@ -96,6 +96,8 @@ pub struct Config {
     /// `zke.helmChart`: whether the chart runs this server without the operator. Its `dataDir` is then a folder at the
     /// root of a volume, and the number of servers is fixed.
     pub is_in_chart: bool,
+    /// `zke.hasMoved`: whether the operator has taken over the data of this server's ensemble.
+    pub has_moved: bool,
     /// `zke.replaceZooKeeper`: whether this server continues with the files of ZooKeeper on its volume.
     pub replaces_zookeeper: bool,
     /// `zke.acceptWrongDigest`: whether a swap uses files whose only flaw is that they do not match their digest.

@@ -261,6 +261,7 @@ fn finish(
         _ => settings.take_as(key, Setting::bool).map(Option::unwrap_or_default),
     };
     let (is_in_chart, replaces_zookeeper) = (is_on("zke.helmChart")?, is_on("zke.replaceZooKeeper")?);
+    let has_moved = is_on("zke.hasMoved")?;
     let accepts_wrong_digest = is_on("zke.acceptWrongDigest")?;
     let accepts_majority = is_on("zke.acceptPlainMajority")?;
     let has_groups = ["group.", "weight."].iter().any(|key| settings.prefixed(key).next().is_some());
@@ -292,6 +293,7 @@ fn finish(
         replace_emptied_servers: !matches!(ensemble, Ensemble::Managed(_))
             && settings.take_as("zke.replaceEmptiedServers", Setting::bool)?.unwrap_or(true),
         is_in_chart,
+        has_moved,
         replaces_zookeeper,
         accepts_wrong_digest,
         min_server_id: settings

@@ -404,6 +404,12 @@ pub const KEYS: &[(&str, Effect)] = &[
         ),
     ),
     (
+        "zke.hasMoved",
+        Differs(
+            "only zkd has this key: the chart zke sets it after a move to the operator, so that no server starts on an empty volume",
+        ),
+    ),
+    (
         "zke.maxApplyLevel",
         Differs(
             "only zkd has this key: the leader raises the apply level no higher, so that an upgrade can be reverted; up to this level, it does not wait an hour",

@@ -49,6 +49,9 @@ pub struct Report {
     /// The memory of the tree. It is an estimate unless the tree was loaded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// The shortest timeout among the sessions of a running member's ensemble.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shortest_session_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loaded: Option<Loaded>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -60,6 +60,9 @@ pub enum Command {
     /// Pause the clients for the safety backup of zke restore, at the leader of the Helm chart
     #[command(hide = true)]
     Pause(pause::Pause),
+    /// Sleep, so that the volumes of the pod stay attached during a move to the operator
+    #[command(hide = true)]
+    Hold(chart_member::Hold),
     /// Seal a volume of the Helm chart, after its data has moved to the operator
     #[command(hide = true)]
     Seal(chart_member::Seal),
@@ -111,6 +114,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Recover(recover) => (recover.report.clone(), recover.run()),
         Command::InPlace(step) => (step.report.clone(), step.run()),
         Command::Pause(pause) => (pause.report.clone(), pause.run()),
+        Command::Hold(hold) => (hold.report.clone(), Ok(hold.run())),
         Command::Seal(seal) => (seal.report.clone(), seal.run()),
         Command::EndSession(end) => (end.report.clone(), end.run()),
         Command::List(list) => (list.report.clone(), list.run()),

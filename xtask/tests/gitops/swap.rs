@@ -47,7 +47,8 @@ fn argo_cd_swaps_and_moves_three_servers_and_a_late_revert_loses_nothing() -> Re
 #[ignore = "starts and ends the local cluster: cargo xtask test --only git-ops"]
 fn argo_cd_swaps_one_server_and_moves_it_at_the_second_attempt() -> Result<()> {
     after_swap(1, |release| {
-        release.revert_early()?;
+        release.skip_the_check()?;
+        release.give_up()?;
         release.check_and_move().map(drop)
     })
 }
@@ -122,15 +123,30 @@ impl<'a> Release<'a> {
         Ok(moving)
     }
 
-    /// Reverts a move before its first seal, and then deletes the ZkEnsemble.
-    fn revert_early(&mut self) -> Result<()> {
+    /// Expects that a commit with `move` stops no member that was not checked.
+    fn skip_the_check(&mut self) -> Result<()> {
+        let moving = ChartMove::before(self.scenario, NAME)?;
+        self.story.site.commit("echo 'ensemble: {moveToOperator: move}' >move.yaml")?;
+        let refusal = moving.ensemble.wait_for_reason("Stalled", "MoveRefused")?;
+        ensure!(refusal.contains("moveToOperator set to check"), "{refusal}");
+        self.client.expect_same_session("a move without a check")?;
+        moving.expect_old_members()
+    }
+
+    /// Gives a move up before its first seal, as docs/reference/move-to-operator.md says.
+    fn give_up(&mut self) -> Result<()> {
         let (moving, site) = (ChartMove::before(self.scenario, NAME)?, &self.story.site);
+        let patch = |patch: &str| {
+            site.run(&format!("kubectl -n argocd patch application zookeeper --type=merge -p '{patch}'"))
+        };
+        let automate =
+            |value: Value| patch(&json!({"spec": {"syncPolicy": {"automated": value}}}).to_string());
         self.story.sync("check", CHECK)?;
         moving.before_the_seal(
             || site.commit(MOVE).map(drop),
             || {
                 self.client.expect_no_writes("before the seal")?;
-                self.attempt(NO_MOVE)?;
+                automate(Value::Null)?;
                 site.run(&format!(
                     "k delete zke {NAME} --cascade=foreground
                     k wait --for=delete statefulset/{NAME} service/{NAME}-headless --timeout=5m"
@@ -138,11 +154,12 @@ impl<'a> Release<'a> {
                 .map(drop)
             },
         )?;
+        site.commit(NO_MOVE)?;
+        patch(r#"{"operation": {"sync": {"prune": true}}}"#)?;
+        self.client.expect_writes("a revert before the seal")?;
+        automate(json!({"prune": true, "selfHeal": true}))?;
         // The claim for backups is never pruned, so the Application would stay out of sync.
         site.run(&format!("k delete pvc {NAME}-backups"))?;
-        // Argo CD does not repeat a failed sync by itself.
-        site.run(r#"kubectl -n argocd patch application zookeeper --type=merge -p '{"operation": {"sync": {"prune": true}}}'"#)?;
-        self.client.expect_writes("a revert before the seal")?;
         moving.expect_addresses()
     }
 

@@ -8,7 +8,7 @@
 {{- $managed := include "zke.served" (list .root "zkensemble.dev/name") | default (dig "metadata" "labels" "zkensemble.dev/name" "" $set) }}
 {{- $foreign := list }}
 {{- $ofOperator := "" }}
-{{- $hasMoved := and $set $managed (not (hasKey $set.spec.selector.matchLabels "app.kubernetes.io/name")) }}
+{{- $hasMoved := or (include "zke.hasMoved" .root) (and $set $managed (not (hasKey $set.spec.selector.matchLabels "app.kubernetes.io/name"))) }}
 {{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
   {{- $labels := .metadata.labels | default dict }}
   {{- $annotations := .metadata.annotations | default dict }}
@@ -17,7 +17,6 @@
     {{- /* A move has left this claim before it served any client. */}}
   {{- else if and (eq (get $labels "zkensemble.dev/name") $name) (eq (get $labels "app.kubernetes.io/name") "zkd") }}
     {{- $ofOperator = .metadata.name }}
-    {{- $hasMoved = or $hasMoved (eq (get $annotations "zkensemble.dev/restored-from") "chart") }}
   {{- else if not (regexMatch (print "^data-(" (regexQuoteMeta $name) "|" (regexQuoteMeta $fullname) ")-[0-9]+$") .metadata.name) }}
   {{- else if eq (get $labels $label) $name }}
   {{- else if and $.isDropIn (regexMatch (print "^data-" (regexQuoteMeta $name) "-[0-9]+$") .metadata.name) }}
@@ -28,7 +27,7 @@
   {{- end }}
 {{- end }}
 {{- if $hasMoved }}
-  {{- fail (print "the operator has the data of the ensemble " $name ", or is taking it over: set ensemble.moveToOperator to move. To leave the operator, see \"Roll back\" in docs/reference/move-to-operator.md") }}
+  {{- fail (print "the operator has the data of the ensemble " $name ", or is taking it over: set ensemble.moveToOperator to move. To leave the operator, see docs/reference/move-to-operator.md") }}
 {{- else if $managed }}
   {{- fail (print "the ensemble " $managed " runs under the operator, and would be replaced by an empty one: remove ensemble.dropIn and ensemble.useOperator") }}
 {{- else if $ofOperator }}

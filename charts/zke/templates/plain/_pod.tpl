@@ -69,6 +69,9 @@ command: [zkd]
 env:
 - name: ZOO_MY_ID
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+{{- /* The operator creates this ConfigMap. A rollback cannot look it up, so the pod does. */}}
+- name: ZKD_ZKE_HASMOVED
+  valueFrom: {configMapKeyRef: {name: {{ include "zke.ensemble" (first .) }}-moved, key: hasMoved, optional: true}}
 {{- $variables := include "zke.plain.variables" . | fromJson }}
 {{- range $name, $value := $variables }}
 - {name: {{ quote $name }}, value: {{ toString $value | replace "$" "$$" | toJson }}}

@@ -1,6 +1,6 @@
 {{- if include "zke.beganPlain" . }}
 {{- $isPlain := not (include "zke.usesOperator" .) }}
-{{- $kept := include "zke.untilMoved" . | fromJson }}
+{{- $kept := include "zke.neverPruned" . | fromJson }}
 {{- $spec := (include "zke.translation" . | fromJson).spec }}
 {{- $name := include "zke.ensemble" . }}
 {{- $selector := include "zke.plain.selector" . }}

@@ -2,7 +2,7 @@
 {{- $translation := include "zke.translation" . | fromJson }}
 {{- $spec := $translation.spec }}
 {{- $name := include "zke.ensemble" . }}
-{{- $annotations := include "zke.untilMoved" . | fromJson }}
+{{- $annotations := include "zke.neverPruned" . | fromJson }}
 {{- if include "zke.move" . }}{{ $_ := set $annotations "zkensemble.dev/may-move" "true" }}{{ end }}
 {{- $live := lookup "apps/v1" "StatefulSet" (include "zke.namespace" .) $name }}
 {{- include "zke.plain.checkVersions" (list $spec $live) }}

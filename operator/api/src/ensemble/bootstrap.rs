@@ -35,7 +35,7 @@ pub struct Bootstrap {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct FromChart {
-    /// Only check whether the move is possible, and stop no member.
+    /// Only check whether the move is possible, and stop no member. It is ignored once the members were stopped.
     pub check_only: bool,
 
     /// The claim with the data of the only member. When absent, the members have the claims data-NAME-N.
@@ -50,6 +50,14 @@ pub struct FromChart {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "name::of_claim")]
     pub existing_log_claim: Option<String>,
+}
+
+/// Present from the stop of the chart's members until the ensemble serves.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StoppedChart {
+    /// ID of the chart's ensemble. It tells the claims of the members from those of an earlier ensemble.
+    #[serde(default, rename = "ensembleID", skip_serializing_if = "Option::is_none")]
+    pub ensemble_id: Option<String>,
 }
 
 /// Archive to restore: a ZkBackup, a file on a volume claim or in a bucket, or the latest backup at a destination. Its

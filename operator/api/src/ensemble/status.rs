@@ -84,6 +84,9 @@ pub struct ZkEnsembleStatus {
     pub follow: Option<crate::FollowStatus>,
 
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_chart: Option<crate::StoppedChart>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_image: Option<crate::DefaultImage>,
 
     /// Apply level in use: the version of the rules by which members execute writes.

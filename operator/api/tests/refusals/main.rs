@@ -147,7 +147,20 @@ fn the_latest_backup_can_be_named_unless_other_data_is_being_copied() {
     }
 }
 
-/// A reverted commit must reach the operator, so that it does not seal.
+#[test]
+fn a_move_keeps_its_source_once_the_members_have_stopped() {
+    let named = json!({"restore": {"backupRef": {"name": "a"}}});
+    for (status, accepted) in [(json!({}), true), (json!({"stoppedChart": {}}), false)] {
+        let [before, after] = [json!({"chart": {}}), named.clone()].map(|bootstrap| {
+            let spec = json!({"replicas": 1, "storage": {"size": "1Gi"}, "bootstrap": bootstrap, "chartCompatible": true});
+            json!({"metadata": {"name": "zk"}, "spec": spec, "status": status})
+        });
+        let said = Validator::new().validate(&schemas()["ZkEnsemble"], &after, Some(&before));
+        assert_eq!(said.is_ok(), accepted, "{status}: {said:?}");
+    }
+}
+
+/// A rollback must be able to set the earlier spec.
 #[test]
 fn a_move_can_return_to_its_check_but_the_ensemble_stays_compatible_with_the_chart() {
     let ensemble = |bootstrap: Value, is_compatible: bool| {

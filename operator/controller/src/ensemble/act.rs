@@ -90,12 +90,13 @@ impl Actor<'_> {
                     .restore(self.client, self.ensemble, (*ordinal, ip), *member_id, *ensemble_id)
                     .await
             }
+            Step::PrepareMove => self.chart()?.preparation.begin(self.client, self.ensemble).await,
             Step::StopChart { uid } => self.delete_set(uid, DeleteParams::background()).await,
             Step::SealChart => self.chart()?.seal(self.client, self.ensemble).await,
             Step::MarkChartClaims { ensemble_id } => {
                 self.chart()?.mark(self.client, self.ensemble, *ensemble_id).await
             }
-            Step::Begin(_) | Step::Finish { .. } => Ok(()),
+            Step::Begin(_) | Step::AbandonCopy | Step::Finish { .. } => Ok(()),
             Step::PutBack { good, .. } => self.restore_template(good).await,
             Step::RenewPod { ordinal, uid } => self.delete_pod(*ordinal, uid).await,
             Step::RemovePod { removal, by } => self.remove_pod(removal, *by).await,

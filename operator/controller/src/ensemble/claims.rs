@@ -157,7 +157,7 @@ pub fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
     request(claim)?.as_u64()
 }
 
-fn request(claim: &PersistentVolumeClaim) -> Option<Quantity> {
+pub fn request(claim: &PersistentVolumeClaim) -> Option<Quantity> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
     Some(Quantity(requests.get("storage")?.0.clone()))
 }
@@ -225,6 +225,14 @@ pub fn claim_settings(ensemble: &Ensemble) -> String {
     // Without attributes, the text is the same as in earlier releases.
     let attributes = storage.volume_attributes_class_name.as_deref().unwrap_or_default();
     serde_json::to_string(&asked).expect("a spec is plain data") + attributes + &choice_of_volumes(storage)
+}
+
+/// Builds the claim that the StatefulSet would create for a member.
+pub fn claim_of(ensemble: &Ensemble, ordinal: u32) -> PersistentVolumeClaim {
+    let mut claim = claim_template(ensemble);
+    claim.metadata.name = Some(ensemble.names.claim(ordinal));
+    claim.labels_mut().extend(ensemble.names.selector());
+    claim
 }
 
 pub fn claim_template(ensemble: &Ensemble) -> PersistentVolumeClaim {

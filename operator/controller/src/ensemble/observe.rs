@@ -31,7 +31,8 @@ use zke_net::tls::ClientIdentity;
 use zke_plan::{Consent, ORDINALS_MAX, Resize};
 
 use crate::admin::Member;
-use crate::ensemble::claims::retained_prefix;
+use crate::ensemble::claims::{is_initialized, retained_prefix};
+use crate::ensemble::initial_data::chart::expect_nothing_to_move;
 use crate::ensemble::initial_data::in_place::InPlace;
 use crate::ensemble::initial_data::{self, Restoration, Sets};
 pub use crate::ensemble::observe::backoff::Backoff;
@@ -147,6 +148,8 @@ impl Observation {
                     && ensemble.ownership(&set.metadata, None) == Ownership::Others
             })
             .map(Box::new);
+        let has_served = listed.iter().any(is_initialized);
+        Box::pin(expect_nothing_to_move(client, ensemble, stateful_set.as_ref(), has_served)).await?;
         let stateful_set = own(ensemble, "StatefulSet", stateful_set)?;
         if stateful_set.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some()) {
             return Err(Error::Predecessor { object: format!("StatefulSet {set_name}") });
@@ -162,10 +165,11 @@ impl Observation {
         let seed = ensemble.status.operation.as_ref().and_then(|operation| operation.seed_member_id.as_ref());
         let seed = seed.and_then(|seed| seed.parse().ok());
         let target = pods.get(&0).map(|pod| initial_data::target(pod, claims.get(&0)));
-        let backups = backups.of(ensemble);
+        let (backups, sets) =
+            (backups.of(ensemble), Sets { of_chart, own_uid: set_uid, own_claims: &claims });
         let (rebuild, restoration, warnings, (members, answers)) = tokio::join!(
             Box::pin(rebuild::Rebuild::read(client, ensemble, backups.as_deref())),
-            Box::pin(Restoration::read(client, ensemble, seed, target, Sets { of_chart, own_uid: set_uid })),
+            Box::pin(Restoration::read(client, ensemble, seed, target, sets)),
             Warnings::read(client, namespace, stateful_set.as_ref(), &pods, &claims),
             ask_members(ensemble, identity, &pods, silences),
         );

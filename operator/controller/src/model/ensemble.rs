@@ -52,6 +52,8 @@ pub struct Ensemble {
     pub expected_schedule: Option<String>,
     /// Whether the ensemble has moved from a chart with `dropIn`.
     pub is_drop_in: bool,
+    /// See [`zke_api::UNNAMED_STORAGE_ANNOTATION`].
+    pub unnamed_storage: Vec<String>,
     pub pod_ids: PodIds,
     pub move_leader: Option<MoveLeader>,
     pub close_connections: Option<CloseConnections>,
@@ -93,6 +95,8 @@ impl Ensemble {
                 .is_some_and(|value| value == "always" || Some(value) == metadata.uid),
             expected_schedule: annotation(zke_api::SCHEDULE_ANNOTATION),
             is_drop_in: annotation(zke_api::DROP_IN_ANNOTATION).is_some_and(|value| value == "true"),
+            unnamed_storage: annotation(zke_api::UNNAMED_STORAGE_ANNOTATION)
+                .map_or_else(Vec::new, |fields| fields.split(',').map(str::to_owned).collect()),
             move_leader: annotation(MoveLeader::ANNOTATION).as_deref().and_then(MoveLeader::parse),
             close_connections: annotation(CloseConnections::ANNOTATION)
                 .as_deref()

@@ -180,7 +180,21 @@ impl Names {
     /// The Job that restores to a disk. There is one for each chosen disk, because a Job for another disk must never be
     /// mistaken for it.
     pub fn restore_job(&self, disk: MemberId) -> String {
-        format!("{}-fill-{disk}", self.name)
+        format!("{}{disk}", self.fill_job_prefix())
+    }
+
+    pub fn fill_job_prefix(&self) -> String {
+        format!("{}-fill-", self.name)
+    }
+
+    /// The Job that keeps the volumes of a member of the chart attached to its node.
+    pub fn hold_job(&self, digest: &str) -> String {
+        format!("{}-hold-{digest}", self.name)
+    }
+
+    /// The ConfigMap that keeps the members of the chart from beginning empty.
+    pub fn moved_config_map(&self) -> String {
+        format!("{}-moved", self.name)
     }
 
     /// The Job that seals a claim of the chart.

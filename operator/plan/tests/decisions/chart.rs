@@ -1,8 +1,8 @@
 //! The move from the Helm chart: the choice of the claim, and the order of the steps.
 
 use zke_plan::{
-    Chart, ChartClaims, ChartLog, ChartMembers, ClaimMark, DiskState, JobState, Log, NoNewest, Operation,
-    OperationKind, Reason, Step, newest_log, newest_log_so_far,
+    Chart, ChartClaims, ChartLog, ChartMembers, ClaimJob, ClaimMark, DiskState, JobState, Log, NoNewest,
+    Operation, OperationKind, Reason, Rigour, Step, newest_claim,
 };
 
 use crate::decisions::situation::{FRESH, OURS, Situation, claim, disk, ids, member_id, operation};
@@ -38,32 +38,51 @@ fn the_newest_log_needs_a_majority_of_its_own_voters() {
             Err(NoNewest::SeveralEnsembles),
         ),
     ] {
-        assert_eq!(newest_log(&logs).map(|(ordinal, _)| ordinal), expected, "{case}");
+        let checks = Vec::from_iter(logs.iter().map(|(_, log)| ClaimJob::Passed(Some(log.clone()))));
+        assert_eq!(
+            newest_claim(&checks, Rigour::All).map(|(position, _)| logs[position].0),
+            expected,
+            "{case}"
+        );
     }
 }
 
 #[test]
-fn unread_claims_are_skipped_only_if_the_first_claim_confirms_the_ensemble() {
-    let at = |ordinal: u32, ensemble: &str| {
-        let (_, log) = log(ordinal, (1, ordinal.into()), &[&[0, 1, 2]]);
-        (ordinal as usize, ChartLog { ensemble: ensemble.to_owned(), ..log })
+fn unread_claims_are_skipped_only_if_the_record_or_the_first_claim_confirms_the_ensemble() {
+    let check = |(ordinal, ensemble): (u32, &str)| match ensemble {
+        "damaged" => ClaimJob::Failed { is_fatal: false },
+        _ => {
+            let (_, log) = log(ordinal, (1, ordinal.into()), &[&[0, 1, 2]]);
+            ClaimJob::Passed(Some(ChartLog { ensemble: ensemble.to_owned(), ..log }))
+        }
     };
-    for (logs, expected) in [
-        (vec![at(0, "chart"), at(2, "chart")], Some(2)),
-        (vec![at(0, "chart")], None),
-        (vec![at(1, "other"), at(2, "other")], None),
-        (vec![at(0, "chart"), at(1, "other"), at(2, "other")], None),
+    for (claims, recorded, expected) in [
+        ("chart damaged chart", None, Some(2)),
+        ("chart damaged damaged", Some("chart"), None),
+        ("damaged chart chart", None, None),
+        ("damaged chart chart", Some("chart"), Some(2)),
+        ("damaged other other", Some("chart"), None),
+        ("chart other other damaged", None, None),
     ] {
-        assert_eq!(newest_log_so_far(&logs).map(|(position, _)| position), expected, "{logs:?}");
+        let checks = Vec::from_iter((0..).zip(claims.split(' ')).map(check));
+        let newest = newest_claim(&checks, Rigour::Majority(recorded));
+        assert_eq!(newest.ok().map(|(position, _)| position), expected, "{claims}, {recorded:?}");
     }
 }
 
 impl Situation {
     /// Makes this a move whose checks have passed.
     fn moving(mut self, members: ChartMembers, claims: ChartClaims) -> Self {
-        let seal = JobState::Absent;
-        self.observed.chart =
-            Some(Chart { members, claims, is_check_only: false, has_obstacle: false, seal });
+        let (preparation, seal) = (JobState::Succeeded, JobState::Absent);
+        self.observed.chart = Some(Chart {
+            members,
+            claims,
+            is_check_only: false,
+            has_stopped: false,
+            has_obstacle: false,
+            preparation,
+            seal,
+        });
         (self.desired.restore, self.observed.archive_check) = (true, JobState::Succeeded);
         self.observed.claims.values_mut().for_each(|claim| claim.restored = true);
         self
@@ -105,7 +124,10 @@ fn the_members_stop_only_after_the_checks_and_before_the_import() {
     checked().with(|it| it.observed.archive_check = JobState::Failed).waits(Reason::MoveRefused);
     checked().with(|it| it.chart().has_obstacle = true).waits(Reason::MoveRefused);
     checked().with(|it| it.chart().is_check_only = true).waits(Reason::ReadyToMove);
+    checked().with(|it| it.chart().preparation = JobState::Absent).acts(Step::PrepareMove);
+    checked().with(|it| it.chart().preparation = JobState::Running).waits(Reason::MovePreparing);
     checked().acts(stop());
+    checked().with(|it| (it.chart().is_check_only, it.chart().has_stopped) = (true, true)).acts(stop());
     checked().with(|it| it.chart().members = ChartMembers::Ending).waits(Reason::ChartStopping);
     let begin = Step::Begin(Operation::new(OperationKind::Bootstrap, 3, FRESH));
     checked().with(|it| it.chart().members = ChartMembers::Gone).acts(begin);
@@ -127,9 +149,9 @@ fn clients_are_accepted_after_the_seal_and_both_kinds_of_marks() {
 }
 
 #[test]
-fn a_lost_stateful_set_ends_the_attempt_until_the_old_claims_are_marked() {
+fn a_lost_stateful_set_discards_the_copy_until_the_old_claims_are_marked() {
     let lost = |claims| imported(claims).with(|it| it.observed.stateful_set = None);
-    lost(ChartClaims::Current).waits(Reason::MoveInterrupted);
+    lost(ChartClaims::Current).acts(Step::AbandonCopy);
     lost(ChartClaims::Moved).acts(Step::SetReplicas { from: None, to: 3 });
 }
 
@@ -137,12 +159,11 @@ fn a_lost_stateful_set_ends_the_attempt_until_the_old_claims_are_marked() {
 fn a_second_attempt_deletes_abandoned_claims_and_adopts_those_of_a_finished_move() {
     let delete = Step::DeleteClaim { ordinal: 0, uid: "uid-0".to_owned() };
     second_attempt(false).moving(running(), ChartClaims::Current).acts(delete);
-    let in_the_way = Reason::VolumesInTheWay { ordinals: vec![0] };
+    let in_the_way = Reason::MoveAmbiguous { ordinals: vec![0] };
     second_attempt(true).moving(running(), ChartClaims::Current).waits(in_the_way);
-    for claims in [ChartClaims::PartlyMoved, ChartClaims::Moved] {
+    for claims in [ChartClaims::Blank, ChartClaims::PartlyMoved, ChartClaims::Moved] {
         let moved = |members| second_attempt(true).moving(members, claims);
-        moved(running()).with(|it| it.chart().is_check_only = true).waits(Reason::MoveRefused);
-        moved(running()).acts(stop());
+        moved(running()).with(|it| it.chart().is_check_only = true).acts(stop());
         moved(ChartMembers::Gone).acts(Step::Begin(operation(OperationKind::Adopt, 1)));
     }
 }

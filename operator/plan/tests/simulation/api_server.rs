@@ -104,6 +104,7 @@ impl World {
         self.note(&format!("{step:?}"));
         self.latch_restore(step);
         self.latch_origin(step);
+        self.latch_move(step);
         match step {
             Step::Begin(operation) => {
                 if let (OperationKind::Recover, Some(old), Some(seed)) =
@@ -179,7 +180,11 @@ impl World {
             return;
         }
         match request.step {
-            Step::StopChart { .. } | Step::SealChart | Step::MarkChartClaims { .. } => {
+            Step::PrepareMove
+            | Step::AbandonCopy
+            | Step::StopChart { .. }
+            | Step::SealChart
+            | Step::MarkChartClaims { .. } => {
                 panic!("{:?} without a chart", request.step)
             }
             Step::SetReplicas { to, .. } => self.set_replicas(to, request.seen),

@@ -3,11 +3,12 @@
 //! - M1: the new ensemble serves only with every acknowledged write. After that, its data is never discarded or imported
 //!   again.
 //! - M2: the new ensemble serves only when the old one can never serve again.
-//! - M3: the old members are stopped only if the spec says so. While they can still serve, it also takes passed checks and
-//!   no obstacle.
+//! - M3: old members that can still serve are stopped only after the spec has said so, with passed checks, prepared volumes
+//!   and no obstacle.
 //! - M4: until the first seal, a rollback restores the old ensemble.
 //! - M5: the claims of an abandoned attempt are never adopted.
 //! - M6: after the faults, the advice of the messages leads to a ready ensemble.
+//! - M7: whatever the order of the values, the old or the new members serve the newest data again, without a person.
 
 mod jobs;
 mod members;
@@ -16,9 +17,12 @@ mod users;
 
 use std::collections::BTreeMap;
 
-use zke_plan::{Chart, ChartClaims, Claim, EnsembleId, JobState, Observed, OperationKind, Step};
+use zke_plan::{
+    Chart, ChartClaims, Claim, ClaimJob, EnsembleId, JobState, Observed, OperationKind, Rigour, Step,
+};
+use zke_plan::{ahead_of_serving, missing_seal, newest_claim};
 
-use self::jobs::{Jobs, Name, Progress, Task};
+use self::jobs::{Jobs, Name, Task};
 use self::members::{Entries, Members};
 use crate::simulation::api_server::Request;
 use crate::simulation::mutant::Mutant;
@@ -34,6 +38,10 @@ pub struct Move {
     jobs: Jobs,
     random: Random,
     is_check_only: bool,
+    /// Whether this ZkEnsemble has ever stopped the members while its spec asked for that.
+    was_asked: bool,
+    /// The StatefulSet for whose members the volumes are prepared, and the tick at which they are ready.
+    prepared: Option<(u64, u64)>,
     /// The number of ZkEnsembles that were deleted.
     attempt: u32,
     /// The last observation.
@@ -61,6 +69,9 @@ struct Seen {
     seals: Vec<Name>,
     outdated: Vec<Name>,
     newest: Option<u32>,
+    ensemble: Option<String>,
+    /// The spec asks for the move.
+    asks: bool,
 }
 
 impl World {
@@ -115,42 +126,55 @@ impl World {
             claims.iter().filter_map(|it| Some(Name { task, set_uid: uid?, ordinal: *it })).collect()
         };
         let task = if set.is_some() { Task::CheckBeside } else { Task::CheckAlone };
-        let (checks, seals) = (names(task, set.map(|set| set.uid).or(own)), names(Task::Seal, own));
-        let outdated = chart.jobs.outdated(&checks, self.ticks);
+        let kept = observed.claims.values().any(|claim| claim.ensemble_id.is_some()).then_some(0);
+        let checks = names(task, set.map(|set| set.uid).or(own).or(kept));
+        let seals = names(Task::Seal, own);
+        let has_quorum = set.is_some() && chart.members.can_serve();
+        let serves = |position: usize| has_quorum && chart.members.claims[&claims[position]].runs;
+        let results = Vec::from_iter(checks.iter().map(|name| chart.jobs.progress(name)));
+        let is_ahead = ahead_of_serving(&results, serves).is_some();
+        let outdated = chart.jobs.outdated(&checks, is_ahead, self.ticks);
         let progress =
-            |name| if outdated.contains(name) { Progress::Absent } else { chart.jobs.progress(name) };
+            |name| if outdated.contains(name) { ClaimJob::Absent } else { chart.jobs.progress(name) };
         let [of_checks, of_seals] =
             [&checks, &seals].map(|names| names.iter().map(progress).collect::<Vec<_>>());
-        let newest = match jobs::newest(&of_checks, task) {
+        let recorded = self.status.stopped_chart.as_ref().and_then(Option::as_deref);
+        let recorded = recorded.filter(|_| self.mutant != Some(Mutant::ForgetsTheChartsId));
+        let rigour = if set.is_some() { Rigour::All } else { Rigour::Majority(recorded) };
+        let newest = match newest_claim(&of_checks, rigour) {
             _ if outdated.iter().any(|name| name.task != Task::Seal) => Err(JobState::Absent),
-            Err(state) if self.mutant == Some(Mutant::ChoosesWithoutMajority) && set.is_none() => {
-                jobs::newest_of_any(&of_checks).ok_or(state)
+            Err(why) if self.mutant == Some(Mutant::ChoosesWithoutMajority) && set.is_none() => {
+                jobs::newest_of_any(&of_checks).ok_or(why.state(&of_checks))
             }
-            newest => newest,
+            Ok(_) if is_ahead => Err(JobState::Running),
+            newest => newest.map(|(position, _)| position).map_err(|why| why.state(&of_checks)),
         };
-        let is_check_only = chart.is_check_only && of_seals.iter().all(|seal| *seal == Progress::Absent);
-        let has_obstacle = match chart.members.seen_claims() {
-            _ if observed.ensemble_id.is_some() => false,
-            ChartClaims::Missing => true,
-            ChartClaims::Current => set.map_or(is_check_only, |set| !set.may_move),
-            _ => observed.claims.is_empty(),
-        };
+        let seen_claims = chart.members.seen_claims(&of_checks);
+        let is_unprepared = set.is_some_and(|set| !set.may_move) && observed.ensemble_id.is_none();
         observed.chart = Some(Chart {
             members: chart.members.seen_members(),
-            claims: chart.members.seen_claims(),
-            is_check_only,
-            has_obstacle,
-            seal: jobs::sealed(&of_checks, &of_seals),
+            claims: seen_claims,
+            is_check_only: chart.is_check_only,
+            has_stopped: self.status.stopped_chart.is_some(),
+            has_obstacle: is_unprepared && seen_claims == ChartClaims::Current,
+            preparation: chart.preparation(self.ticks),
+            seal: match of_seals.as_slice() {
+                [] => JobState::Absent,
+                seals => missing_seal(&of_checks, seals, recorded)
+                    .map_or(JobState::Succeeded, |it| seals[it].state()),
+            },
         });
         (observed.archive_check, observed.import_unconfirmed) =
             (newest.err().unwrap_or(JobState::Succeeded), false);
+        let ensemble = newest.ok().and_then(|position| Some(of_checks[position].log()?.ensemble.clone()));
         // A new claim inherits this mark from the others.
         for (ordinal, claim) in &mut observed.claims {
             claim.restored = claim.ensemble_id.is_some() && !self.volumes[ordinal].is_foreign;
         }
         let newest = newest.ok().map(|position| claims[position]);
         let kept = if observed.ensemble_id.is_none() { observed.claims.clone() } else { BTreeMap::new() };
-        chart.seen = Seen { attempt: chart.attempt, kept, claims, checks, seals, outdated, newest };
+        let (attempt, asks) = (chart.attempt, !chart.is_check_only);
+        chart.seen = Seen { attempt, kept, claims, checks, seals, outdated, newest, ensemble, asks };
     }
 
     /// Checks a step against the state in which it was decided.
@@ -159,10 +183,17 @@ impl World {
         let is_committed = !chart.members.can_serve();
         match step {
             Step::StopChart { .. } => {
-                assert!(!chart.is_check_only, "M3: stopped, but the spec asks only for the checks");
+                let is_asked = !chart.is_check_only || chart.was_asked;
+                assert!(is_asked || is_committed, "M3: stopped, but the spec asks only for the checks");
+                let is_prepared = chart.preparation(self.ticks) == JobState::Succeeded;
+                assert!(is_prepared || is_committed, "M3: stopped before the volumes are prepared");
                 let may_move = chart.members.set.is_some_and(|set| set.may_move);
                 assert!(may_move || is_committed, "M3: stopped despite an obstacle");
-                let has_passed = chart.seen.checks.iter().all(|name| chart.jobs.progress(name).has_passed());
+                let has_passed = chart
+                    .seen
+                    .checks
+                    .iter()
+                    .all(|name| chart.jobs.progress(name).state() == JobState::Succeeded);
                 assert!(has_passed || is_committed, "M3: stopped before the checks have passed");
             }
             Step::SealChart => {
@@ -178,6 +209,24 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    /// Records a step of the move in the status.
+    pub(crate) fn latch_move(&mut self, step: &Step) {
+        let Some(chart) = &mut self.chart else { return };
+        let status = &mut self.status;
+        match step {
+            Step::StopChart { .. } => status.stopped_chart = Some(chart.seen.ensemble.clone()),
+            Step::AbandonCopy => {
+                let mut ids = self.volumes.values().filter_map(|volume| volume.disk.ensemble_id);
+                assert!(ids.all(|id| Some(id) != chart.served), "M1: a copy that has served is abandoned");
+                (status.ensemble_id, status.operation) = (None, None);
+                status.stopped_chart.get_or_insert_default();
+            }
+            Step::Finish { .. } => status.stopped_chart = None,
+            _ => {}
+        }
+        chart.was_asked |= matches!(step, Step::StopChart { .. } | Step::Begin(_)) && chart.seen.asks;
     }
 
     /// Keeps a request of the move that arrives late. Returns whether it is one.
@@ -228,6 +277,17 @@ impl World {
         };
         match step {
             Step::StopChart { uid } => drop(chart.members.set.take_if(|set| set.uid.to_string() == *uid)),
+            Step::PrepareMove
+                if seen.attempt == chart.attempt && chart.preparation(now) == JobState::Absent =>
+            {
+                chart.prepared = chart.members.set.map(|set| (set.uid, now + chart.random.below(4) as u64));
+                for ordinal in (0..self.desired.replicas).take(writes) {
+                    let mut volume = self.blank_volume(ordinal);
+                    volume.claim.from_template = true;
+                    self.volumes.entry(ordinal).or_insert(volume);
+                }
+            }
+            Step::PrepareMove | Step::AbandonCopy => {}
             Step::DeleteClaim { ordinal, .. } => self.delete_abandoned(*ordinal, &seen.kept[ordinal]),
             Step::MarkChartClaims { .. } => {
                 for ordinal in seen.claims.iter().take(writes) {
@@ -251,7 +311,10 @@ impl World {
     fn delete_abandoned(&mut self, ordinal: u32, seen: &Claim) {
         let marks = |claim: &Claim| (claim.uid.clone(), claim.ensemble_id, claim.initialized);
         if self.volumes.get(&ordinal).is_some_and(|volume| marks(&volume.claim) == marks(seen)) {
-            assert_eq!(self.moving().served, None, "M1: claim {ordinal} is deleted after the first client");
+            // After the loss of all volumes, a later attempt can leave blank ones.
+            let has_data = self.volumes[&ordinal].disk.ensemble_id.is_some() || seen.initialized;
+            let served = self.moving().served.filter(|_| has_data);
+            assert_eq!(served, None, "M1: claim {ordinal} is deleted after the first client");
             self.volumes.remove(&ordinal);
             self.endings += 1;
         }
@@ -259,12 +322,19 @@ impl World {
 }
 
 impl Move {
+    fn preparation(&self, now: u64) -> JobState {
+        match self.prepared.filter(|(uid, _)| self.members.set.is_some_and(|set| set.uid == *uid)) {
+            None => JobState::Absent,
+            Some((_, ready_at)) if now < ready_at => JobState::Running,
+            Some(_) => JobState::Succeeded,
+        }
+    }
+
     /// Whether a step of the last observation belongs to the move, and not to the import.
     fn is_part(&self, step: &Step) -> bool {
         match step {
-            Step::CheckArchive | Step::StopChart { .. } | Step::SealChart | Step::MarkChartClaims { .. } => {
-                true
-            }
+            Step::CheckArchive | Step::PrepareMove | Step::AbandonCopy => true,
+            Step::StopChart { .. } | Step::SealChart | Step::MarkChartClaims { .. } => true,
             Step::DeleteClaim { ordinal, .. } => self.seen.kept.contains_key(ordinal),
             _ => false,
         }

@@ -111,6 +111,12 @@ pub enum Mutant {
     ImportsTwice,
     /// The check of an isolated member's claim passes, and reports its log.
     ChecksIgnoreConflicts,
+    /// The members of the chart are stopped while the volumes are still being prepared.
+    StopsUnprepared,
+    /// A return to the checks halts the move after the stop.
+    HaltsAfterStop,
+    /// The recorded id of the chart's ensemble is ignored, so the first claim must be readable.
+    ForgetsTheChartsId,
 }
 
 impl Mutant {
@@ -160,7 +166,7 @@ impl Mutant {
         Self::ServesDuringRestore,
     ];
 
-    pub const OF_MOVES: [Self; 10] = [
+    pub const OF_MOVES: [Self; 11] = [
         Self::ServesWithoutSeal,
         Self::TrustsTheSeal,
         Self::AdoptsAbandonedClaims,
@@ -171,6 +177,7 @@ impl Mutant {
         Self::ChoosesWithoutMajority,
         Self::ImportsTwice,
         Self::ChecksIgnoreConflicts,
+        Self::StopsUnprepared,
     ];
 
     /// Whether the mutant only prevents progress. All other mutants must be detected by the damage that they cause, so
@@ -178,7 +185,8 @@ impl Mutant {
     pub fn is_about_progress(self) -> bool {
         matches!(
             self,
-            Self::RetiresNobody
+            Self::HaltsAfterStop
+                | Self::RetiresNobody
                 | Self::NeverPutsBack
                 | Self::NeverReplaces
                 | Self::ForgetsMissingPods
@@ -304,6 +312,8 @@ impl Mutant {
                 chart.claims = ChartClaims::Moved;
             }
             Self::StopsDespiteObstacle => chart.has_obstacle = false,
+            Self::StopsUnprepared => chart.preparation = JobState::Succeeded,
+            Self::HaltsAfterStop => chart.has_stopped = false,
             Self::StopsAfterCheck => chart.is_check_only = false,
             Self::StopsBeforeCheck if is_new && observed.archive_check == JobState::Running => {
                 observed.archive_check = JobState::Succeeded;
@@ -383,9 +393,7 @@ impl Mutant {
                 Decision::Act(Step::SetServing)
             }
             (Self::ServesWithoutSeal, Decision::Act(Step::SealChart)) => Decision::Act(Step::SetServing),
-            (Self::RecreatesLostSet, Decision::Wait(Reason::MoveInterrupted))
-                if observed.stateful_set.is_none() =>
-            {
+            (Self::RecreatesLostSet, Decision::Act(Step::AbandonCopy)) if observed.stateful_set.is_none() => {
                 Decision::Act(Step::SetReplicas {
                     from: None,
                     to: operation.map_or(1, |begun| begun.replicas),

@@ -100,6 +100,8 @@ pub struct Status {
     pub(crate) replicas: Option<u32>,
     pub(crate) config_index: u64,
     pub operation: Option<Operation>,
+    /// The record of the stop of the chart's members, with the id of their ensemble.
+    pub(crate) stopped_chart: Option<Option<String>>,
     pub(crate) former_ids: BTreeSet<EnsembleId>,
     pub(crate) stopped_ids: BTreeSet<EnsembleId>,
     /// The result of the search for the latest backup, after it was recorded.

@@ -113,6 +113,10 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
     let listen = listen.filter(|listen| !daemon.closed_ports.lock().contains_key(&listen.port));
     let paths = if caller == Caller::Anonymous { Paths::Hidden } else { Paths::Shown };
     let accounts = &daemon.clients.hub.accounts;
+    let shortest_session_ms =
+        daemon.in_chart.as_ref().filter(|_| caller != Caller::Anonymous).and_then(|_| {
+            member.state().read().sessions().map(|session| u64::from(session.timeout_ms.unsigned_abs())).min()
+        });
     Summary {
         name: status.name,
         ensemble_id: status.identity.ensemble.map(|id| id.to_string()),
@@ -139,6 +143,7 @@ async fn summary(daemon: &Daemon, caller: Caller) -> Summary {
             reachable_bytes: accounts.watches_reachable_bytes().map(|bytes| bytes as u64),
         }),
         sessions: Some(view.global_sessions),
+        shortest_session_ms,
         connections: view.connections,
         close_ticket,
         closed_on_request,

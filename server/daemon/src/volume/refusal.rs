@@ -60,6 +60,12 @@ pub enum Refusal {
         data_dir.display()
     )]
     Sealed { data_dir: PathBuf },
+    #[error(
+        "this server does not begin empty, because the data of its ensemble has moved to the operator. To serve that \
+         data again, apply the values with ensemble.moveToOperator=move. To begin empty nevertheless, remove the \
+         ensemble's ConfigMap NAME-moved"
+    )]
+    Moved,
     #[error("cannot start on ZooKeeper's directory {}: {why}", dir.display())]
     Swap { dir: PathBuf, why: String },
     #[error(

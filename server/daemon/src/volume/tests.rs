@@ -63,6 +63,7 @@ fn each_deployment_starts_only_on_an_empty_volume_or_on_its_own_data() {
         (CHART, "identity", "useOperator back to true"),
         (CHART, "zkd/identity data:snapshot.0", ""),
         (CHART, "identity zkd/lock", "is sealed"),
+        (&format!("{CHART}\nzke.hasMoved=true"), "lost+found/x", "ensemble.moveToOperator=move"),
         (OPERATOR, "lost+found/x data:snapshot.0", ""),
         (OPERATOR, "identity", ""),
         (OPERATOR, "log-0001", ""),

@@ -88,6 +88,7 @@ pub(super) fn of_start(survey: &Survey, config: &Config) -> Result<State, Refusa
     let state = survey.volume.state();
     match &state {
         State::Sealed(_) => return Err(Refusal::Sealed { data_dir: config.data_dir.clone() }),
+        State::Own(Data::Blank) if config.has_moved => return Err(Refusal::Moved),
         // A member with data has served without its groups already.
         State::Own(Data::Blank) | State::Swapping if config.drops_weights => {
             return Err(Refusal::Weights);

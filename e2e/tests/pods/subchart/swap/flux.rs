@@ -2,18 +2,20 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use zke_e2e::chart_move::ChartMove;
 use zke_e2e::document;
 use zke_e2e::ensemble::READY_LIMIT;
 use zke_e2e::kubectl::condition;
 use zke_e2e::old_servers::OldChart;
 use zke_e2e::rules::LABEL;
 use zke_e2e::scenario::Scenario;
+use zke_e2e::swap_client::SwapClient;
 use zke_kit::document::{blocks, commands, section};
 use zke_kit::wait::wait_for;
 
 use super::{PAGE, Release, for_local_cluster, old_values, open};
 use crate::flux::Flux;
-use crate::pods::subchart::tenant::Tenant;
+use crate::pods::subchart::tenant::{NAME, Tenant};
 
 const STRATEGY: &str = "chartNameChangeStrategy";
 const REVERT: &str = "git revert --no-commit HEAD";
@@ -39,6 +41,36 @@ fn flux_swaps_three_servers_with_an_update_in_place() -> Result<()> {
 #[ignore = "needs the local cluster: cargo xtask test --only git-ops"]
 fn flux_swaps_one_server_for_a_chart_with_the_same_name() -> Result<()> {
     there_and_back("swap-flux-name", Protection::SameName, 1)
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --only git-ops"]
+fn a_move_finishes_although_flux_rolls_it_back() -> Result<()> {
+    let (scenario, old) = super::to_operator::open("move-flux")?;
+    let flux = Flux::start(&scenario, &["source", "helm", "kustomize"])?;
+    let sync = |step: &str, commands: &str| {
+        let revision = flux.commit(commands)?;
+        wait_for(step, READY_LIMIT, || expect_applied(&scenario, &revision).map(Some))
+    };
+    scenario.kubectl.apply(&root(&flux.git).to_string())?;
+    let mut manifest = helm_release("move-flux", &old, 3);
+    manifest["spec"]["chart"]["spec"]["chart"] = json!("./charts/zke");
+    manifest["spec"]["values"]["ensemble"] = json!({"dropIn": true});
+    let chart = scenario.checkout.path("charts/zke");
+    let files =
+        format!("mkdir apps charts; cp -r '{}' charts; echo '{manifest}' >apps/shop.yaml", chart.display());
+    sync("the install", &files)?;
+    let mut client = SwapClient::start(&scenario, &old, NAME, &manifest["spec"]["values"])?;
+    client.expect_writes("the start")?;
+
+    let moving = ChartMove::before(&scenario, NAME)?;
+    sync("the check", &add("spec: {values: {ensemble: {moveToOperator: check}}}"))?;
+    moving.before_the_seal(
+        || flux.commit(&add("spec: {timeout: 45s, values: {ensemble: {moveToOperator: move}}}")).map(drop),
+        || wait_for("the remediation", READY_LIMIT, || Ok(moving.is_check_only()?.then_some(()))),
+    )?;
+    moving.expect_moved()?;
+    client.expect_writes("a remediation in the pause").map(drop)
 }
 
 fn there_and_back(namespace: &str, protection: Protection, servers: usize) -> Result<()> {

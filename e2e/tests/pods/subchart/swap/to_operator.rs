@@ -15,6 +15,8 @@ use zke_e2e::kubectl::condition;
 use zke_e2e::old_servers::OldChart;
 use zke_e2e::rules::{Rules, SMALL_MIB};
 use zke_e2e::scenario::Scenario;
+use zke_e2e::swap_client::SwapClient;
+use zke_kit::wait::wait_for;
 
 use super::super::expect_refusal;
 use super::super::tasks::section_blocks;
@@ -22,7 +24,8 @@ use super::super::tenant::{NAME, Tenant};
 use super::{MICRO_MIB, NEW_CHART, Release, Tool, for_local_cluster, old_values};
 
 const MOVE: (&str, &str) = ("docs/tasks/chart-operations.md", "## Move to the operator");
-const ROLLBACK: (&str, &str) = ("docs/reference/move-to-operator.md", "## Roll back");
+const LEAVE: (&str, &str) = ("docs/tasks/chart-operations.md", "## Leave Helm");
+const GIVE_UP: (&str, &str) = ("docs/reference/move-to-operator.md", "### Give up");
 const WAY_BACK: (&str, &str) = ("docs/reference/move-to-operator.md", "## Back to ZooKeeper after the move");
 const LOG_DIR: &str = "/bitnami/zookeeper/dataLog";
 /// The revisions of the release.
@@ -46,12 +49,19 @@ enum Change {
 impl Change {
     /// Upgrades the release with the values of the page.
     fn apply(self, tenant: &Tenant<'_>) -> Result<()> {
+        self.apply_with(tenant, "")
+    }
+
+    fn apply_with(self, tenant: &Tenant<'_>, flags: &str) -> Result<()> {
         let values: [_; 2] = section_blocks(tenant, MOVE, "yaml")?;
         let own =
             values[self as usize].strip_prefix("zookeeper:").context("the values are not a subchart's")?;
         fs::write(tenant.folder.join("move.yaml"), own)?;
         Tool::Helm
-            .deploy(tenant, &format!("{NEW_CHART} --set global.imageRegistry=ghcr.io --values move.yaml"))
+            .deploy(
+                tenant,
+                &format!("{NEW_CHART} --set global.imageRegistry=ghcr.io --values move.yaml {flags}"),
+            )
             .map(drop)
     }
 
@@ -67,10 +77,10 @@ impl Change {
     }
 }
 
-fn open(namespace: &str) -> Result<(Scenario, OldChart)> {
-    // The client runs beside one Job for each old claim. A quota counts an ended pod for some more seconds, so without
+pub(super) fn open(namespace: &str) -> Result<(Scenario, OldChart)> {
+    // The client runs beside two Jobs for each old claim. A quota counts an ended pod for some more seconds, so without
     // spare room, Kubernetes would delay the next Job.
-    let scenario = Scenario::under(namespace, Rules::default().member_mib(MICRO_MIB).room_for(5, SMALL_MIB))?;
+    let scenario = Scenario::under(namespace, Rules::default().member_mib(MICRO_MIB).room_for(6, SMALL_MIB))?;
     let old = OldChart::prepare(&scenario.checkout, &scenario.cluster)?;
     Ok((scenario, old))
 }
@@ -122,7 +132,12 @@ fn three_servers_move_with_their_logins_their_ca_and_their_sessions() -> Result<
     let held = expect_access(&release.tenant)?;
 
     Change::Check.follow(&release.tenant)?;
-    moving.expect_checked()?;
+    let forecast = moving.expect_checked()?;
+    println!("{forecast}");
+    ensure!(
+        forecast.contains("will wait about") && forecast.contains("session timeout is 30 s"),
+        "{forecast}"
+    );
     expect_chart_serves(&mut release, &moving, "the check")?;
     Change::Move.follow(&release.tenant)?;
     ensure!(
@@ -134,6 +149,7 @@ fn three_servers_move_with_their_logins_their_ca_and_their_sessions() -> Result<
     release.client.expect_same_session("the move")?;
     ensure!(expect_access(&release.tenant)? == held, "the ephemeral node has changed");
     moving.expect_scheduled_backup()?;
+    expect_certificate_user(&release.tenant)?;
 
     let claims = moving.new_claims()?;
     release
@@ -142,7 +158,105 @@ fn three_servers_move_with_their_logins_their_ca_and_their_sessions() -> Result<
     Change::Move.follow(&release.tenant)?;
     moving.expect_moved()?;
     ensure!(moving.new_claims()? == claims, "a new ZkEnsemble has not adopted the claims");
-    release.client.expect_writes("a new ZkEnsemble").map(drop)
+    release.client.expect_writes("a new ZkEnsemble")?;
+    leave_helm(&mut release, &moving)
+}
+
+/// Expects that a ZkUser logs in with its certificate, and that another certificate still changes nothing.
+fn expect_certificate_user(tenant: &Tenant<'_>) -> Result<()> {
+    tenant.scenario.apply(&json!({
+        "apiVersion": "zkensemble.dev/v1alpha1", "kind": "ZkUser", "metadata": {"name": "orders"},
+        "spec": {"ensembleRef": {"name": NAME}, "authentication": "Certificate"},
+    }))?;
+    tenant.run("kubectl wait --for=condition=Ready zku/orders --timeout=3m")?;
+    let host = tenant.run(&format!("kubectl get service {NAME} --output=jsonpath={{.spec.clusterIP}}"))?;
+    let zke = format!("zke --hosts {host}:3181 --ca ca.crt --server-name {NAME}");
+    tenant.run(&format!(
+        "for part in crt key; do
+            kubectl get secret orders --output=\"jsonpath={{.data.tls\\.$part}}\" | base64 --decode >orders.$part
+        done
+        {zke} --cert orders.crt --key orders.key ls /
+        {zke} --cert tls.crt --key tls.key --sasl --user app:secret ls /"
+    ))?;
+    expect_refusal(tenant.run(&format!("{zke} --cert tls.crt --key tls.key ls /")), "requires a valid login")
+}
+
+/// Follows the page, and expects that no member restarts.
+fn leave_helm(release: &mut Release<'_>, moving: &ChartMove<'_>) -> Result<()> {
+    let (tenant, members) = (&release.tenant, moving.members()?);
+    let ([values], [commands]) =
+        (section_blocks(tenant, LEAVE, "yaml")?, section_blocks(tenant, LEAVE, "sh")?);
+    fs::write(tenant.folder.join("keep.yaml"), values.trim_start_matches("zookeeper:"))?;
+    Change::Move.apply_with(tenant, "--values keep.yaml")?;
+    tenant.run(&commands)?;
+    ensure!(tenant.run("helm status shop").is_err(), "the release still exists");
+    expect_access(tenant)?;
+    let pauses = release.client.expect_writes("the uninstall")?;
+    moving.expect_moved()?;
+    ensure!(pauses.is_empty() && moving.members()? == members, "the members have restarted: {pauses:?}");
+    moving.expect_scheduled_backup()
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn a_move_attaches_no_old_volume_again() -> Result<()> {
+    move_on("move-attached", "zke-slow-to-attach", |scenario, _| {
+        // A pod whose volume is attached already starts within seconds.
+        let pods = scenario.get("events?fieldSelector=involvedObject.kind=Pod")?["items"].take();
+        let time = |pod: &Value, reason: &str| {
+            let mut events = pods.as_array()?.iter();
+            let found = events.find(|it| it["involvedObject"]["uid"] == *pod && it["reason"] == reason)?;
+            found["metadata"]["creationTimestamp"].as_str()?.parse::<jiff::Timestamp>().ok()
+        };
+        let objects = pods.as_array().into_iter().flatten().map(|event| &event["involvedObject"]);
+        let kinds = ["-check-archive-", "-fill-", "-seal-"];
+        let jobs = objects.filter(|pod| kinds.iter().any(|kind| pod["name"].to_string().contains(kind)));
+        let waits = Vec::from_iter(jobs.filter_map(|pod| {
+            Some(time(&pod["uid"], "Started")?.duration_since(time(&pod["uid"], "Scheduled")?).as_secs())
+        }));
+        ensure!(waits.len() >= 7 && waits.iter().all(|seconds| *seconds < 20), "{waits:?}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs the local cluster: cargo xtask test --all"]
+fn members_on_local_disks_keep_their_nodes() -> Result<()> {
+    move_on("move-local", "zke-node-bound", |scenario, nodes| {
+        ensure!(nodes_of_members(scenario)? == nodes, "a member has left its node: {nodes}");
+        Ok(())
+    })
+}
+
+/// Moves three members with required anti-affinity on volumes of a class. `expect` gets their nodes before the move.
+fn move_on(namespace: &str, class: &str, expect: fn(&Scenario, &str) -> Result<()>) -> Result<()> {
+    let (scenario, old) = open(namespace)?;
+    let (tenant, mut values) = (Tenant::of(&scenario)?, old_values(&old, 3));
+    values["persistence"]["storageClass"] = json!(class);
+    fs::write(tenant.folder.join("values.json"), values.to_string())?;
+    Tool::Helm.deploy(&tenant, NEW_CHART)?;
+    tenant.wait_for_rollout()?;
+    let mut client = SwapClient::start(&scenario, &old, NAME, &values)?;
+    client.expect_writes("the start")?;
+    let (moving, nodes) = (ChartMove::before(&scenario, NAME)?, nodes_of_members(&scenario)?);
+
+    let other_class = "--set persistence.storageClass=zke-movable";
+    Change::Check.follow(&tenant)?;
+    Change::Move.apply_with(&tenant, other_class)?;
+    let refusal = moving.ensemble.wait_for_reason("Stalled", "MoveRefused")?;
+    ensure!(refusal.contains("ensemble.spec.storage.storageClassName"), "{refusal}");
+    Change::Move.apply_with(
+        &tenant,
+        &format!("{other_class} --set ensemble.spec.storage.storageClassName={class}"),
+    )?;
+    moving.expect_moved()?;
+    print_steps(&scenario)?;
+    client.expect_writes("the move")?;
+    expect(&scenario, &nodes)
+}
+
+fn nodes_of_members(scenario: &Scenario) -> Result<String> {
+    scenario.run(&format!("get pods {NAME}-0 {NAME}-1 {NAME}-2 --output=jsonpath={{..nodeName}}"))
 }
 
 /// Expects TLS with the old CA at port 3181 of the Service and of a pod, and the refusal of a client without a password.
@@ -252,10 +366,7 @@ fn expect_no_import(scenario: &Scenario) -> Result<()> {
 fn rollbacks_before_and_after_the_seal_lose_no_write() -> Result<()> {
     let (scenario, old) = open("move-rollbacks")?;
     let (mut release, moving) = swapped(Tenant::of(&scenario)?, &old, 3, &[])?;
-    // Without a number, Helm returns to the check.
-    for revision in [String::new(), SWAP.to_string()] {
-        roll_back_early(&mut release, &moving, &revision)?;
-    }
+    give_up(&mut release, &moving)?;
     let (tenant, abandoned) = (&release.tenant, moving.new_claims()?);
     ensure!(abandoned.len() == 3, "{abandoned:?}");
 
@@ -263,25 +374,50 @@ fn rollbacks_before_and_after_the_seal_lose_no_write() -> Result<()> {
     Change::Check.follow(tenant)?;
     moving.expect_checked()?;
     let check = tenant.run("helm history shop | tail -1 | cut -f1")?.trim().parse()?;
-    Change::Move.follow(tenant)?;
+    moving.before_the_seal(
+        || {
+            let upgrade = Change::Move.apply_with(tenant, "--rollback-on-failure --timeout=45s");
+            ensure!(upgrade.is_err() && moving.is_check_only()?, "Helm has not rolled back: {upgrade:?}");
+            Ok(())
+        },
+        || Ok(()),
+    )?;
     moving.expect_moved()?;
-    release.client.expect_writes("the second attempt")?;
+    Change::Move.follow(tenant)?;
+    release.client.expect_writes("a rollback in the pause")?;
     ensure!(moving.new_claims()?.iter().all(|(claim, uid)| abandoned[claim] != *uid), "a claim was adopted");
-    [check, SWAP, ZOOKEEPER]
-        .into_iter()
-        .try_for_each(|revision| roll_back_late(&mut release, &moving, revision))
+    for revision in [check, SWAP, ZOOKEEPER] {
+        roll_back_late(&mut release, &moving, revision, "")?;
+    }
+    roll_back_late(&mut release, &moving, check, "--server-side=false")?;
+    roll_back_without_old_claims(&mut release)
+}
+
+/// Expects that a rollback onto blank claims serves nobody, and that the advice in the log brings the data back.
+fn roll_back_without_old_claims(release: &mut Release<'_>) -> Result<()> {
+    let tenant = &release.tenant;
+    tenant.run(&format!("kubectl delete pvc data-{NAME}-0 data-{NAME}-1 data-{NAME}-2"))?;
+    delete_and_roll_back(tenant)?;
+    (0..3).try_for_each(|member| tenant.wait_for_log(member, "ensemble.moveToOperator=move"))?;
+    release.client.expect_no_writes("on blank claims")?;
+    Change::Move.follow(tenant)?;
+    release.client.expect_writes("a rollback without the old claims").map(drop)
+}
+
+fn delete_and_roll_back(tenant: &Tenant<'_>) -> Result<()> {
+    let [commands] = section_blocks(tenant, GIVE_UP, "sh")?;
+    tenant.run(&commands.replace("REVISION", &SWAP.to_string())).map(drop)
 }
 
 /// Holds a move before its first seal, and rolls it back as the page says.
-fn roll_back_early(release: &mut Release<'_>, moving: &ChartMove<'_>, revision: &str) -> Result<()> {
+fn give_up(release: &mut Release<'_>, moving: &ChartMove<'_>) -> Result<()> {
     let tenant = &release.tenant;
-    let [commands] = section_blocks(tenant, ROLLBACK, "sh")?;
     Change::Check.follow(tenant)?;
     moving.before_the_seal(
         || Change::Move.apply(tenant),
         || {
             release.client.expect_no_writes("before the seal")?;
-            tenant.run(&format!("{commands} {revision}")).map(drop)
+            delete_and_roll_back(tenant)
         },
     )?;
     tenant.wait_for_rollout()?;
@@ -290,14 +426,26 @@ fn roll_back_early(release: &mut Release<'_>, moving: &ChartMove<'_>, revision: 
 }
 
 /// Expects that neither a rollback after the seal nor the next upgrade disturbs the members or the client.
-fn roll_back_late(release: &mut Release<'_>, moving: &ChartMove<'_>, revision: u32) -> Result<()> {
+fn roll_back_late(
+    release: &mut Release<'_>,
+    moving: &ChartMove<'_>,
+    revision: u32,
+    flags: &str,
+) -> Result<()> {
     let members = moving.members()?;
-    expect_refusal(release.tenant.run(&format!("helm rollback shop {revision}")), "StatefulSet")?;
+    expect_refusal(release.tenant.run(&format!("helm rollback shop {revision} {flags}")), "StatefulSet")?;
+    // The operator reaches its members again, even if the rollback has overwritten their NetworkPolicy.
+    wait_for("the operator's NetworkPolicy", READY_LIMIT, || {
+        let policy =
+            release.tenant.scenario.json(&format!("get networkpolicy {NAME}-members"))?["spec"].take();
+        ensure!(policy.to_string().contains("2889"), "{policy:#}");
+        Ok(Some(()))
+    })?;
     release.client.expect_same_session(&format!("a rollback to revision {revision}"))?;
     // New connections show where the Services lead now.
     for (service, address) in &moving.addresses {
         let address = address.as_str().unwrap_or_default();
-        release.tenant.run(&format!("zke --hosts {address}:2181 create /{service}-{revision} data"))?;
+        release.tenant.run(&format!("zke --hosts {address}:2181 set /{service}-{revision} data"))?;
     }
     Change::Move.follow(&release.tenant)?;
     release.client.expect_same_session("the next upgrade")?;

@@ -5,22 +5,22 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{LimitRange, PersistentVolumeClaim, Pod, ResourceQuota};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::ListParams;
+use kube::api::{ListParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use zke_api::{MAY_MOVE_ANNOTATION, NAME_LABEL, STOPPED_FOR_ANNOTATION, WITHOUT_OPERATOR_LABEL};
-use zke_plan::{ChartClaims, JobState, Reason};
+use zke_plan::{ChartClaims, JobState, ORDINALS_MAX, Reason};
 
 use super::admission::{CHECK_TIME_MAX, dry_run};
 use crate::ensemble::build::member_pod::member_pod;
 use crate::ensemble::build::stateful_set::stateful_set;
-use crate::ensemble::claims::{is_provisioned, volume_name};
+use crate::ensemble::claims::{claim_of, is_provisioned, request, volume_name};
 use crate::ensemble::initial_data::Restoration;
 use crate::ensemble::initial_data::chart::{Move, names_of};
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::quota::{self, Exchange};
 use crate::ensemble::plan::template::WantedTemplate;
 use crate::error::Error;
-use crate::kubernetes::apply::Object;
+use crate::kubernetes::apply::{Object, post_params};
 use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL, pages, pods::is_ready};
 use crate::model::ensemble::{Ensemble, MEMBERS_MAX};
 use crate::model::names::ADMIN_PORT;
@@ -43,7 +43,9 @@ pub async fn examine(
         failure.map_or(Ok(()), Err)?;
         admits_operator(ensemble, observation, template)?;
         let quotas = list(client, ensemble).await?;
-        has_volumes(client, ensemble, observation, from, &quotas).await?;
+        let class = class_of_new_claims(client, ensemble).await?;
+        keeps_storage(ensemble, (from, set), class.as_deref())?;
+        has_volumes(client, ensemble, observation, (from, class.as_ref()), &quotas).await?;
         admits_pods(client, ensemble, template, (from, set), &quotas).await
     };
     let checked = tokio::time::timeout(CHECK_TIME_MAX, Box::pin(checked)).await;
@@ -78,18 +80,15 @@ fn to_stop<'a>(ensemble: &Ensemble, from: &'a Move) -> Result<Option<&'a Statefu
     match (claims, &from.set) {
         (ChartClaims::PartlyMoved | ChartClaims::Moved, Some(_)) if serves => Err(format!(
             "the members of the Helm chart serve, but the PVCs {} are marked as already moved to the \
-             operator. So the operator cannot tell who has the newest data. If these PVCs are left from an \
-             earlier move, delete them, and also the PVCs of the ensemble that the earlier move created",
+             operator. So the operator cannot tell who has the newest data. If the members serve the data \
+             that your applications need, delete these PVCs, and those that the earlier move created. \
+             Otherwise delete StatefulSet {name}",
             from.moved().join(", ")
         )),
-        (ChartClaims::PartlyMoved | ChartClaims::Moved | ChartClaims::Missing, _) => Ok(None),
-        _ if ensemble.has_begun() => Ok(None),
-        (ChartClaims::Current, None) if from.is_check_only => Err(format!(
-            "there is no StatefulSet {name}: apply the chart with ensemble.moveToOperator set to check"
-        )),
-        (ChartClaims::Current, set) => {
-            Ok(set.as_deref().filter(|set| set.metadata.deletion_timestamp.is_none()))
+        (ChartClaims::Current, Some(set)) if !ensemble.has_begun() => {
+            Ok(Some(&**set).filter(|set| set.metadata.deletion_timestamp.is_none()))
         }
+        _ => Ok(None),
     }
 }
 
@@ -169,18 +168,65 @@ fn admits_operator(ensemble: &Ensemble, observation: &Observation, template: &Wa
     ))
 }
 
+/// Returns the class of the new claims. Without one in the spec, only the API server knows it.
+async fn class_of_new_claims(client: &Client, ensemble: &Ensemble) -> Result<Option<String>, String> {
+    if let Some(class) = &ensemble.spec.storage.storage_class_name {
+        return Ok(Some(class.clone()));
+    }
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+    // No member has this ordinal, so the name is free.
+    let sample = claim_of(ensemble, ORDINALS_MAX);
+    match api.create(&PostParams { dry_run: true, ..post_params() }, &sample).await {
+        Ok(claim) => Ok(claim.spec.and_then(|spec| spec.storage_class_name)),
+        // The quota is checked for the real claims.
+        Err(kube::Error::Api(status)) if quota::requested(&status.message).is_some() => Ok(None),
+        Err(error) => Err(Error::kubernetes("trying to create a new PVC")(error).chain()),
+    }
+}
+
+/// Checks that no member gets a smaller volume or another class, unless the user has asked for it.
+fn keeps_storage(ensemble: &Ensemble, (from, set): (&Move, &StatefulSet), class: Option<&str>) -> Checked {
+    let is_unnamed = |field: &str| ensemble.unnamed_storage.iter().any(|it| it == field);
+    let (size, replicas) = (&ensemble.spec.storage.size, set.spec.as_ref().and_then(|spec| spec.replicas));
+    let members = from.servers.range(..replicas.unwrap_or(1).unsigned_abs());
+    let names = Vec::from_iter(members.map(|(_, server)| &server.claim_name));
+    let old = || from.claims.iter().filter(|claim| names.contains(&&claim.name_any()));
+    let largest = old().filter_map(|claim| Some((claim, request(claim)?))).max_by_key(|(_, it)| it.as_u64());
+    if let Some((claim, had)) = largest.filter(|(_, had)| is_unnamed("size") && had.as_u64() > size.as_u64())
+    {
+        return Err(format!(
+            "PVC {} has {had}, but the new PVCs would have only {size}: set the Helm value \
+             ensemble.spec.storage.size to {had}, or to {size} if you want smaller volumes",
+            claim.name_any(),
+            had = had.0,
+            size = size.0,
+        ));
+    }
+    let classes =
+        old().filter_map(|claim| Some((claim, claim.spec.as_ref()?.storage_class_name.as_deref()?)));
+    let mut changes = classes.filter_map(|(claim, had)| Some((claim, had, class.filter(|it| *it != had)?)));
+    match changes.next().filter(|_| is_unnamed("storageClassName")) {
+        None => Ok(()),
+        Some((claim, had, class)) => Err(format!(
+            "PVC {} has the class \"{had}\", but the new PVCs would have \"{class}\": set the Helm value \
+             ensemble.spec.storage.storageClassName to the class that you want",
+            claim.name_any()
+        )),
+    }
+}
+
 /// Checks that the new claims fit into the quotas, and will get volumes.
 async fn has_volumes(
     client: &Client,
     ensemble: &Ensemble,
     observation: &Observation,
-    from: &Move,
+    (from, class): (&Move, Option<&String>),
     quotas: &[ResourceQuota],
 ) -> Checked {
     let (storage, members) = (&ensemble.spec.storage, 0..ensemble.spec.replicas);
     let old =
         from.claims.first().and_then(|claim| Some((claim, claim.spec.as_ref()?.storage_class_name.as_ref())));
-    let class = storage.storage_class_name.as_ref().or(old.and_then(|(_, class)| class));
+    let class = class.or(old.and_then(|(_, class)| class));
     let missing = members.clone().filter(|ordinal| !observation.claims.contains_key(ordinal)).count();
     if let Some(shortage) =
         quota::shortage_of_claims(quotas, missing, &storage.size, class.map_or("", |it| it))
@@ -227,7 +273,12 @@ async fn admits_pods(
     let refusal = dry_run(client, ensemble, &set).await.filter(|why| quota::requested(why).is_none());
     refusal.map_or(Ok(()), |why| Err(format!("Kubernetes would refuse the new StatefulSet: {why}")))?;
     let members: Vec<_> = (0..ensemble.spec.replicas).map(|ordinal| member_pod(&set, ordinal)).collect();
-    let jobs = [(from.sample_import(ensemble), 1), (from.sample_seal(ensemble), from.servers.len())];
+    let each = from.servers.len();
+    let jobs = [
+        (from.sample_import(ensemble), 1),
+        (from.sample_seal(ensemble), each),
+        (from.sample_hold(ensemble), each),
+    ];
     let jobs = jobs.map(|(job, count)| {
         let template = job.and_then(|job| job.spec).unwrap_or_default().template;
         let mut pod =
@@ -241,18 +292,19 @@ async fn admits_pods(
     }
     let ranges: Vec<LimitRange> = list(client, ensemble).await?;
     let old_template = old_set.spec.as_ref().map(|spec| &spec.template);
-    let [import, seals] = jobs.each_ref().map(|(job, count)| {
+    let exchange =
+        |old, old_template, new| Exchange { old, old_template, new, requested: Default::default() };
+    let [import, seal, (holder, _)] = &jobs;
+    let [import, seals] = [import, seal].map(|(job, count)| {
         let of_members = members.iter().map(|new| {
-            let old = from.writers.iter().find(|pod| pod.metadata.name == new.metadata.name);
-            Exchange { old, old_template, new, requested: Default::default() }
+            exchange(
+                from.writers.iter().find(|pod| pod.metadata.name == new.metadata.name),
+                old_template,
+                new,
+            )
         });
-        let of_jobs = (0..*count).map(|_| Exchange {
-            old: None,
-            old_template: None,
-            new: job,
-            requested: Default::default(),
-        });
-        of_members.chain(of_jobs).collect::<Vec<_>>()
+        let of_holders = (0..each).map(|position| exchange(from.holders().nth(position), None, holder));
+        of_members.chain(of_holders).chain((0..*count).map(|_| exchange(None, None, job))).collect::<Vec<_>>()
     });
     let shortage = quota::shortage_of_stages(quotas, &ranges, &[&import, &seals]);
     Ok(shortage.map(|why| format!("{why}. The new pods include the Jobs of the move: raise the quota")))

@@ -1,16 +1,19 @@
 //! Applies the objects that need no step of the plan, because they change no pod and no member.
 
-use k8s_openapi::api::core::v1::{LocalObjectReference, ServiceAccount};
-use kube::api::Patch;
-use kube::{Api, Client, ResourceExt};
+use k8s_openapi::api::core::v1::{ConfigMap, LocalObjectReference, ServiceAccount};
+use kube::api::{ObjectMeta, Patch};
+use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::json;
+use zke_api::NAME_LABEL;
 
 use crate::ensemble::act::live_settings;
 use crate::ensemble::build::{config_map, controller_revision, discovery, service_account, services};
+use crate::ensemble::claims::is_initialized;
 use crate::ensemble::observe::Observation;
 use crate::ensemble::plan::template::{Revisions, StoredTemplate, WantedTemplate};
 use crate::error::Error;
 use crate::kubernetes::apply::{delete, patch_params};
+use crate::kubernetes::{FIELD_MANAGER, MANAGED_BY_LABEL};
 use crate::model::ensemble::Ensemble;
 use crate::model::metadata::complete;
 use crate::model::ownership::{apply, is_owned};
@@ -52,9 +55,42 @@ pub async fn apply_for_clients(
     }
     let (service, discovery) =
         (services::client(ensemble, observation), discovery::discovery(ensemble, observation));
-    let (service, discovery) =
-        tokio::join!(apply(client, ensemble, &service), apply(client, ensemble, &discovery));
-    service.and(discovery).map(drop)
+    let (service, discovery, moved) = tokio::join!(
+        apply(client, ensemble, &service),
+        apply(client, ensemble, &discovery),
+        Box::pin(note_move(client, ensemble, observation)),
+    );
+    service.and(discovery).and(moved)
+}
+
+/// Applies the ConfigMap that the pods of the chart read, so that they never begin empty after a rollback. It belongs to the
+/// claims, because it must last as long as the data.
+async fn note_move(client: &Client, ensemble: &Ensemble, observation: &Observation) -> Result<(), Error> {
+    let served = observation.claims.values().filter(|claim| is_initialized(claim));
+    let owners = Vec::from_iter(served.filter_map(|claim| claim.owner_ref(&())));
+    if !ensemble.spec.chart_compatible || owners.is_empty() {
+        return Ok(());
+    }
+    let (names, name) = (&ensemble.names, ensemble.names.moved_config_map());
+    let api: Api<ConfigMap> = Api::namespaced(client.clone(), &names.namespace);
+    let found = api.get_opt(&name).await.map_err(Error::kubernetes(format!("reading ConfigMap {name}")))?;
+    match found {
+        Some(found) if found.owner_references() == owners => return Ok(()),
+        Some(found) if found.labels().get(MANAGED_BY_LABEL).is_none_or(|it| it != FIELD_MANAGER) => {
+            return Err(Error::NameTaken {
+                object: format!("ConfigMap {name}"),
+                ensemble: names.name.clone(),
+            });
+        }
+        _ => {}
+    }
+    let mut metadata = ObjectMeta { owner_references: Some(owners), ..ensemble.metadata(name.clone()) };
+    // With this label, it would count as an unused configuration of the members.
+    metadata.labels.get_or_insert_default().remove(NAME_LABEL);
+    let data = Some([("hasMoved".to_owned(), "true".to_owned())].into());
+    let note = Patch::Apply(ConfigMap { metadata, data, ..ConfigMap::default() });
+    let applied = api.patch(&name, &patch_params().force(), &note).await;
+    applied.map(drop).map_err(Error::kubernetes(format!("applying ConfigMap {name}")))
 }
 
 /// Applies the ServiceAccount, and adds the operator's default pull secrets for the pod of `helm test`. An apply would

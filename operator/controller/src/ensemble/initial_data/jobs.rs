@@ -4,9 +4,10 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
-    NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolumeClaimVolumeSource, PodSpec,
-    Volume,
+    NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolumeClaimVolumeSource,
+    PodAffinityTerm, PodSpec, Volume, WeightedPodAffinityTerm,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use zke_api::ServerClaim;
 use zke_api::pod_access::mount_read_only;
 use zke_plan::{EnsembleId, MemberId};
@@ -17,9 +18,12 @@ use crate::job::{self, Mount, REPORT_PATH};
 use crate::model::ensemble::Ensemble;
 use crate::model::names::ADMIN_PORT;
 use crate::pod::pod_template::{TLS_PATH, resources};
+use crate::text::digest;
 
 /// The value of the label `app.kubernetes.io/name` on these Jobs.
 pub const NAME: &str = "zkd-restore";
+/// The label of the Job and the pod that keep a claim attached. Its value is a digest of the claim's name.
+pub const HOLDS_LABEL: &str = "zkensemble.dev/holds";
 /// The paths where the claims with a ZooKeeper server's `dataDir` and `dataLogDir` are mounted.
 const ZOOKEEPER_PATH: &str = "/zookeeper";
 const ZOOKEEPER_LOG_PATH: &str = "/zookeeper-log";
@@ -84,7 +88,34 @@ pub fn seal(ensemble: &Ensemble, name: String, claim: &str) -> Job {
     let command = ["zkd", "seal", "--chart", ZOOKEEPER_PATH, "--report", REPORT_PATH].map(str::to_owned);
     let mut pod = job::pod(Some(ensemble), ensemble.image(), command.into(), &ensemble.spec.job_resources);
     job::mount_claim(&mut pod, claim, ZOOKEEPER_PATH, Mount::Writable);
-    job(ensemble, name, pod)
+    job(ensemble, name, beside_holder(pod, claim))
+}
+
+/// Builds the Job that keeps the volumes of a member of the chart attached to its node after the member has stopped.
+pub fn hold(ensemble: &Ensemble, name: String, server: &ServerClaim, node: &str) -> Job {
+    let mut pod = reader(ensemble, ["hold", "--chart"], server, Vec::new());
+    bind_to(&mut pod, node);
+    // The process only sleeps, and has nothing to save.
+    pod.termination_grace_period_seconds = Some(0);
+    let resources = pod.containers[0].resources.get_or_insert_default();
+    resources.limits.clone_from(&resources.requests);
+    let held = digest(&server.claim_name);
+    let outline = Outline { label: Some((HOLDS_LABEL, &held)), retries: 0, ..outline(ensemble, name) };
+    outline.build(Some(ensemble), pod)
+}
+
+/// Prefers the node to which the volume is still attached. That node may be lost or full, so it is not required.
+fn beside_holder(mut pod: PodSpec, claim: &str) -> PodSpec {
+    let labels = [(HOLDS_LABEL.to_owned(), digest(&claim))].into();
+    let pod_affinity_term = PodAffinityTerm {
+        label_selector: Some(LabelSelector { match_labels: Some(labels), match_expressions: None }),
+        topology_key: "kubernetes.io/hostname".to_owned(),
+        ..PodAffinityTerm::default()
+    };
+    let pods = pod.affinity.get_or_insert_default().pod_affinity.get_or_insert_default();
+    pods.preferred_during_scheduling_ignored_during_execution =
+        Some(vec![WeightedPodAffinityTerm { pod_affinity_term, weight: 100 }]);
+    pod
 }
 
 fn pod(ensemble: &Ensemble, verb: &str, files: &Files, mut arguments: Vec<String>) -> PodSpec {
@@ -93,7 +124,9 @@ fn pod(ensemble: &Ensemble, verb: &str, files: &Files, mut arguments: Vec<String
         Files::ZooKeeper(server) => {
             for_zookeeper(ensemble, reader(ensemble, [verb, "--from"], server, arguments))
         }
-        Files::Member(server, Place::Alone) => reader(ensemble, [verb, "--chart"], server, arguments),
+        Files::Member(server, Place::Alone) => {
+            beside_holder(reader(ensemble, [verb, "--chart"], server, arguments), &server.claim_name)
+        }
         Files::Member(server, Place::Beside(node)) => {
             arguments.push("--may-run".to_owned());
             arguments
@@ -164,8 +197,12 @@ fn reader(
 }
 
 pub fn job(ensemble: &Ensemble, name: String, pod: PodSpec) -> Job {
+    outline(ensemble, name).build(Some(ensemble), pod)
+}
+
+fn outline(ensemble: &Ensemble, name: String) -> Outline<'_> {
     let outline = Outline::new(name, NAME, &ensemble.names.namespace, &ensemble.names.name);
-    Outline { owner: Some(ensemble.owner.clone()), ..outline }.build(Some(ensemble), pod)
+    Outline { owner: Some(ensemble.owner.clone()), ..outline }
 }
 
 #[cfg(test)]

@@ -138,7 +138,15 @@ async fn a_check_whose_pods_were_all_deleted_runs_again() {
             "pods": {"metadata": {}, "items": pods},
             "zkbackups": [],
         }));
-        let seen = Restoration::read(&client, &ensemble, None, None, Sets::default()).await.unwrap();
+        let seen = Restoration::read(
+            &client,
+            &ensemble,
+            None,
+            None,
+            Sets { of_chart: None, own_uid: None, own_claims: &BTreeMap::new() },
+        )
+        .await
+        .unwrap();
         assert_eq!(seen.check, expected, "{reason}: {pods}");
         assert_eq!(seen.outdated.len(), usize::from(expected == JobState::Absent));
     }

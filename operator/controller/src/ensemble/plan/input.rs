@@ -198,10 +198,14 @@ fn observed_leader(ensemble: &Ensemble, answer: &LeaderStatusResponse) -> Option
         return None;
     }
     let progress = |id| answer.progress.iter().find(|progress| progress.member_id == id);
+    // In a move, clients wait and nothing is written, so a member need not show for five seconds that it keeps up.
+    let is_moving = ensemble.moves_from().is_some() && !status.serving;
     let mut members = BTreeMap::new();
     for member in &status.members {
         let ordinal = ensemble.names.pod_ordinal(&member.pod)?;
-        let in_sync = progress(member.member_id).is_some_and(|progress| progress.in_sync);
+        let in_sync = progress(member.member_id).is_some_and(|progress| {
+            progress.in_sync || is_moving && !progress.silent && progress.matched_index >= status.commit_index
+        });
         let matched_index = progress(member.member_id).map_or(0, |progress| progress.matched_index);
         let moved = member.peer_address != ensemble.names.peer_address(&member.pod);
         let silent = progress(member.member_id).is_some_and(|progress| progress.silent);

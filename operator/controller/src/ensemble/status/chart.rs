@@ -12,7 +12,9 @@ pub(super) fn details(reason: &Reason, observation: &Observation) -> Option<Stri
     let from = restoration.chart.as_ref()?;
     let of_checks = restoration.check_message.clone();
     match reason {
+        Reason::ReadyToMove => from.forecast.as_ref().map(ToString::to_string),
         Reason::MoveRefused => from.obstacle.clone().or_else(|| of_claims(from)).or(of_checks),
+        Reason::MovePreparing => from.preparation.message.clone(),
         Reason::ChartStopping => {
             let pods: Vec<_> = from.writers.iter().map(ResourceExt::name_any).collect();
             let advice = "If a pod does not end, delete it. If its node is lost, first switch the node off, \
@@ -20,14 +22,6 @@ pub(super) fn details(reason: &Reason, observation: &Observation) -> Option<Stri
             (!pods.is_empty())
                 .then(|| format!("These pods still use the chart's PVCs: {}. {advice}", pods.join(", ")))
         }
-        Reason::MoveInterrupted if from.is_check_only => {
-            Some("The Helm value ensemble.moveToOperator was set back to `check` during the move".to_owned())
-        }
-        Reason::MoveInterrupted if observation.stateful_set.is_none() => Some(
-            "The operator's own StatefulSet is missing, so the members of the chart may have run again and \
-             accepted writes"
-                .to_owned(),
-        ),
         Reason::MoveInterrupted => of_checks.filter(|_| restoration.check == JobState::Failed),
         Reason::Sealing | Reason::SealFailed => from.seal_message.clone(),
         _ => of_checks,
@@ -37,15 +31,14 @@ pub(super) fn details(reason: &Reason, observation: &Observation) -> Option<Stri
 /// Returns why the claims of the chart cannot be imported.
 fn of_claims(from: &Move) -> Option<String> {
     let rebuild = "To rebuild an ensemble that has moved, set bootstrap.restore to one of its backups";
-    let moved = from.moved().join(", ");
-    match from.observed().claims {
+    let (moved, chart) = (from.moved().join(", "), from.observed());
+    match chart.claims {
         ChartClaims::Missing => Some(format!("The chart has no claims. {rebuild}")),
-        ChartClaims::Current => None,
-        _ if from.is_check_only => Some(
-            "The data was already moved to the operator, so there is nothing to check: set the Helm value \
-             ensemble.moveToOperator to `move`"
+        ChartClaims::Current if from.set.is_none() && chart.only_checks() => Some(
+            "The StatefulSet of the chart is missing: apply the chart with ensemble.moveToOperator set to check"
                 .to_owned(),
         ),
+        ChartClaims::Current | ChartClaims::Blank => None,
         _ => Some(format!(
             "The claims {moved} have moved before, and lack all later writes. {rebuild}. If that move never served a client, remove their annotation {MOVED_TO_ANNOTATION}"
         )),

@@ -223,7 +223,10 @@ impl Report<'_> {
                     .to_owned(),
             ),
             _ if self.is_hibernated() => (Reason::Hibernated.name(), Reason::Hibernated.to_string()),
-            (Some(reason @ Reason::ReadyToMove), _) => (reason.name(), reason.to_string()),
+            (Some(reason @ Reason::ReadyToMove), _) => {
+                let forecast = chart::details(&reason, self.observation).map(|pause| format!(". {pause}"));
+                (reason.name(), format!("{reason}{}", forecast.unwrap_or_default()))
+            }
             _ if ready => self.explain_ready(),
             (Some(reason), _) => self.explain(&reason, status),
             (None, Some(operation)) => (kind_reason(operation), describe_operation(operation)),
@@ -372,6 +375,8 @@ impl Report<'_> {
             Reason::SourceChanged => self.observation.restoration.unconfirmed.clone(),
             Reason::MoveChecking
             | Reason::MoveRefused
+            | Reason::MoveAmbiguous { .. }
+            | Reason::MovePreparing
             | Reason::ChartStopping
             | Reason::MoveInterrupted
             | Reason::Sealing

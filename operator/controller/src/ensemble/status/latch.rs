@@ -3,7 +3,9 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use zke_api::condition::{self, condition};
-use zke_api::{Expectation, OperationStatus, Recovered, RejectedTemplate, RemovalStatus, ZkEnsembleStatus};
+use zke_api::{
+    Expectation, OperationStatus, Recovered, RejectedTemplate, RemovalStatus, StoppedChart, ZkEnsembleStatus,
+};
 use zke_plan::{
     ClaimRetention, Decision, Discard, MemberId, Operation, OperationKind, Removal, Revision, Step,
 };
@@ -92,8 +94,13 @@ pub(super) fn latch(
                 attempts: 0,
             });
         }
+        Step::AbandonCopy => {
+            (status.ensemble_id, status.operation, status.origin) = (None, None, None);
+            // For 0.6.0: it did not record the stop.
+            status.stopped_chart.get_or_insert_default();
+        }
         Step::Finish { replicas, config_index } => {
-            status.operation = None;
+            (status.operation, status.stopped_chart) = (None, None);
             status.replicas = Some(*replicas);
             status.config_index = Some(*config_index);
             let message = match status.origin.as_ref().filter(|origin| origin.backup.is_some()) {
@@ -163,6 +170,11 @@ fn record_lasting_effect(
             );
         }
         Step::RaiseApplyLevel { .. } => finalize(status, ensemble),
+        Step::StopChart { .. } => {
+            let ensemble_id =
+                observation.restoration.chart.as_ref().and_then(|from| from.ensemble_id.clone());
+            status.stopped_chart = Some(StoppedChart { ensemble_id });
+        }
         Step::Begin(Operation { kind: OperationKind::Recover, seed: Some(seed), .. }) => {
             let recovered = recovered(&ensemble.status, observation, *seed, now);
             append(&mut status.recoveries, recovered);
@@ -278,6 +290,8 @@ fn describe(ensemble: &Ensemble, step: &Step) -> (Option<String>, Option<Expecta
         Step::PutBack { good, .. } => (Some(good.0.clone()), None),
         Step::Begin(_)
         | Step::CheckArchive
+        | Step::PrepareMove
+        | Step::AbandonCopy
         | Step::SealChart
         | Step::MarkChartClaims { .. }
         | Step::Finish { .. }

@@ -38,6 +38,8 @@ pub(super) fn describe_step(step: &Step, target: Option<&str>) -> String {
         Step::MarkClaims { .. } => "marked the PVCs as part of this ensemble",
         Step::Bootstrap { .. } => "chose the first member",
         Step::CheckArchive => "began to find or check the data to restore",
+        Step::PrepareMove => "began to prepare the volumes for the move from the Helm chart",
+        Step::AbandonCopy => "discarded the copy, because the members of the chart may have run again",
         Step::StopChart { .. } => "deleted the StatefulSet of the chart, to stop its members",
         Step::SealChart => {
             "began to seal the old PVCs of the Helm chart, so that no server can start on them"

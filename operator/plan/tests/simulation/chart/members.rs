@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zke_plan::{ChartClaims, ChartLog, ChartMembers, Log, MemberId};
+use zke_plan::{ChartClaims, ChartLog, ChartMembers, ClaimJob, Log, MemberId};
 
 use crate::simulation::random::Random;
 
@@ -36,6 +36,8 @@ pub struct OldClaim {
     is_of_other_ensemble: bool,
     /// The history conflicts with the leader's, so the member takes no part.
     pub is_isolated: bool,
+    /// A file is damaged. Only a Job that reads the stopped member's files notices that.
+    pub is_damaged: bool,
     pub is_sealed: bool,
     pub is_marked: bool,
     /// The node of the volume is away, so no process starts on it.
@@ -181,13 +183,12 @@ impl Members {
         }
     }
 
-    pub fn seen_claims(&self) -> ChartClaims {
-        match self.claims.values().filter(|claim| claim.is_marked).count() {
-            _ if self.claims.is_empty() => ChartClaims::Missing,
-            0 => ChartClaims::Current,
-            marked if marked == self.claims.len() => ChartClaims::Moved,
-            _ => ChartClaims::PartlyMoved,
-        }
+    pub fn seen_claims(&self, checks: &[ClaimJob]) -> ChartClaims {
+        ChartClaims::of(
+            self.claims.len(),
+            self.claims.values().filter(|claim| claim.is_marked).count(),
+            checks,
+        )
     }
 }
 

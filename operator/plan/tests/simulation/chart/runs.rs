@@ -24,7 +24,7 @@ fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
         }
         if let Decision::Wait(reason) = round(&mut world)
             && people.one_in(8)
-            && matches!(reason, Reason::ReadyToMove | Reason::MoveRefused | Reason::MoveInterrupted)
+            && is_urgent(&reason)
         {
             world.follow_advice(&reason);
         }
@@ -36,6 +36,14 @@ fn run_with(seed: u64, mutant: Option<Mutant>) -> World {
     world.desired.hibernate = false;
     finish(&mut world);
     world
+}
+
+/// Whether users follow the advice at once.
+fn is_urgent(reason: &Reason) -> bool {
+    matches!(
+        reason,
+        Reason::ReadyToMove | Reason::MoveRefused | Reason::MoveAmbiguous { .. } | Reason::MoveInterrupted
+    )
 }
 
 fn round(world: &mut World) -> Decision {
@@ -73,8 +81,7 @@ fn finish(world: &mut World) {
             Decision::Wait(reason) => reason,
         };
         idle += 1;
-        let is_urgent = matches!(reason, Reason::ReadyToMove | Reason::MoveRefused | Reason::MoveInterrupted);
-        if (is_urgent || idle >= PATIENCE) && world.follow_advice(&reason) {
+        if (is_urgent(&reason) || idle >= PATIENCE) && world.follow_advice(&reason) {
             idle = 0;
         } else if idle >= PATIENCE {
             let is_explained = reason == Reason::MoveRefused || world.allows_wait(&reason);
@@ -84,6 +91,39 @@ fn finish(world: &mut World) {
         }
     }
     panic!("M6: the move does not end\n{world:#?}");
+}
+
+/// Changes the values at any step, as rollbacks and their retries do. Nobody does anything else, and one claim may be damaged.
+fn run_rollbacks(seed: u64, mutant: Option<Mutant>) -> World {
+    println!("seed {seed}");
+    let (mut world, mut helm) = (World::with_chart(seed), Random::new(seed ^ 0x4e1f));
+    world.mutant = mutant;
+    world.stop_faults();
+    world.apply_chart(true);
+    let members = &mut world.moving().members;
+    let damaged = members.claims.get_mut(&(helm.below(5) as u32)).filter(|_| members.replicas > 1);
+    damaged.into_iter().for_each(|claim| claim.is_damaged = true);
+    for _ in 0..helm.below(40) {
+        round(&mut world);
+        world.moving().is_check_only = helm.one_in(2);
+        if world.moving().is_check_only && helm.one_in(2) {
+            world.apply_chart(true);
+        }
+    }
+    (0..ROUNDS_TO_RECOVER).for_each(|_| drop(round(&mut world)));
+    let before = world.moving().members.acknowledged.len();
+    world.tick();
+    let chart_serves = world.moving().members.acknowledged.len() > before;
+    assert!(chart_serves || world.is_ready(), "M7: nobody serves\n{world:#?}");
+    world
+}
+
+#[test]
+fn members_serve_again_after_any_order_of_values() {
+    let seeds = steps() / 500;
+    let moved = (0..seeds).filter(|seed| run_rollbacks(*seed, None).is_ready()).count() as u64;
+    assert!(moved * 2 >= seeds, "only {moved} of {seeds} ensembles have moved");
+    [Mutant::HaltsAfterStop, Mutant::ForgetsTheChartsId].into_iter().for_each(|it| detect(it, run_rollbacks));
 }
 
 #[test]
@@ -119,7 +159,7 @@ fn an_isolated_member_keeps_the_chart_running_until_its_disk_is_replaced() {
 
 #[test]
 fn moves_that_have_shown_faults_pass() {
-    for seed in [14, 38, 77, 133, 317, 641, 1985] {
+    for seed in [14, 38, 77, 133, 317, 641, 1985, 382, 3256, 3993, 7695, 12_087] {
         run_with(seed, None);
     }
 }

@@ -25,6 +25,8 @@ impl World {
             jobs: Jobs::default(),
             random,
             is_check_only: true,
+            was_asked: false,
+            prepared: None,
             attempt: 0,
             seen: Seen::default(),
             late: Vec::new(),
@@ -69,7 +71,7 @@ impl World {
 
     /// Creates the StatefulSet of the chart if its name is free, and sets its mark.
     pub(super) fn apply_chart(&mut self, may_move: bool) {
-        if self.stateful_set.is_some() || self.moving().members.claims.is_empty() {
+        if self.stateful_set.is_some() {
             return;
         }
         self.note(&format!("the chart is applied, may_move: {may_move}"));
@@ -83,7 +85,7 @@ impl World {
         self.delete_and_create();
         self.restore = import.filter(|(.., state)| *state == JobState::Running);
         let chart = self.moving();
-        chart.attempt += 1;
+        (chart.attempt, chart.was_asked, chart.prepared) = (chart.attempt + 1, false, None);
         chart.import_ends_at = Some(end);
         chart.jobs.delete(|_| true);
     }
@@ -112,7 +114,7 @@ impl World {
     pub(super) fn follow_advice(&mut self, reason: &Reason) -> bool {
         let has_begun = self.status.ensemble_id.is_some();
         let chart = self.moving();
-        let is_current = chart.members.seen_claims() == ChartClaims::Current;
+        let is_current = chart.members.seen_claims(&[]) == ChartClaims::Current;
         let is_prepared = chart.members.set.map_or(!chart.is_check_only, |set| set.may_move);
         match reason {
             Reason::ReadyToMove => chart.is_check_only = false,
@@ -125,7 +127,6 @@ impl World {
             // Only a member that runs can join again.
             Reason::MoveRefused if chart.members.set.is_some() && chart.members.replace_isolated() => {}
             Reason::MoveRefused if is_current => return false,
-            Reason::MoveRefused if chart.is_check_only => chart.is_check_only = false,
             // The claims are marked as moved, but the new ones were lost before the first client.
             Reason::MoveRefused if chart.served.is_none() => {
                 chart.members.claims.values_mut().for_each(|claim| claim.is_marked = false);
@@ -141,7 +142,11 @@ impl World {
                 self.volumes.clear();
                 self.endings += 1;
             }
-            Reason::VolumesInTheWay { .. } => {
+            // The message asks which members have the data that is needed.
+            Reason::MoveAmbiguous { .. } if chart.served.is_some() => {
+                (chart.members.set, chart.members.claims) = (None, BTreeMap::new());
+            }
+            Reason::VolumesInTheWay { .. } | Reason::MoveAmbiguous { .. } => {
                 assert_eq!(chart.served, None, "M1: the advice is to delete claims that have served");
                 self.note("claims deleted");
                 self.volumes.clear();

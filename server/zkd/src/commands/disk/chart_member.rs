@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::Duration;
 
 use clap::Args;
 use zke_admin::insight::{InsightQuery, Summary};
@@ -26,6 +27,10 @@ use zkd::volume::verdict::{self, Data};
 const CONFLICT: &str = "the history of this member conflicts with that of the others: save its writes and replace its \
     disk as docs/tasks/lost-writes.md says, and then move";
 
+/// The longest time for which a pod keeps a volume on its node. Without the operator, nothing else would end that pod when
+/// the member moves to another node.
+const HOLD: Duration = Duration::from_mins(10);
+
 /// The directories of a member, from the argument `VOLUME[,LOGVOLUME]`.
 #[derive(Debug, Clone)]
 pub struct ChartMember {
@@ -47,6 +52,22 @@ impl Seal {
         expect_volume(&self.chart)?;
         seal(&self.chart, rand::random::<u64>().max(1)).map_err(|error| storage(&error))?;
         Ok(Report::succeeded(format!("no member of the chart starts on {} any more", self.chart.display())))
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct Hold {
+    /// The volumes of a member of the Helm chart
+    #[arg(long, value_name = "VOLUME[,LOGVOLUME]")]
+    chart: ChartMember,
+    #[command(flatten)]
+    pub(crate) report: ReportTo,
+}
+
+impl Hold {
+    pub(crate) fn run(&self) -> Report {
+        std::thread::sleep(HOLD);
+        Report::succeeded(format!("{} is no longer held", self.chart.data_dir.display()))
     }
 }
 
@@ -163,6 +184,7 @@ impl ChartMember {
         Ok(Report {
             member_data: Some(member_data),
             memory_bytes: Some(memory_bytes),
+            shortest_session_ms: summary.shortest_session_ms,
             volume_bytes_min: Some(volume_bytes_min(tree_bytes)),
             ..Report::succeeded("its member runs".to_owned())
         })

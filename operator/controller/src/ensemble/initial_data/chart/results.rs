@@ -1,14 +1,13 @@
-//! Combines the results of the Jobs for the claims of the chart. Pure.
-//!
-//! Before the stop, every claim must pass. After it, clients are waiting, so a majority of the voters is enough as soon as
-//! the other Jobs have failed or are late.
+//! Translates the Jobs for the claims of the chart for the plan, and words its verdicts. Pure.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use zke_api::{Quantity, ServerClaim};
-use zke_plan::{ChartLog, JobState, Log, NoNewest, newest_log, newest_log_so_far};
+use zke_plan::{
+    ChartLog, ClaimJob, JobState, Log, NoNewest, Rigour, ahead_of_serving, missing_seal, newest_claim,
+};
 use zke_report::{Reason, Report};
 
 use crate::job::finding::Finding;
@@ -16,12 +15,6 @@ use crate::job::outcome::{JobFailure, last_failure};
 
 /// The time after which a majority no longer waits for a Job. A pod on a working node starts within seconds.
 pub const LATE_AFTER: SignedDuration = SignedDuration::from_secs(20);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rigour {
-    All,
-    Majority,
-}
 
 /// The state of the Job for one claim.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,102 +55,85 @@ impl Progress {
         if let Self::Passed(report) = self { Some(report) } else { None }
     }
 
-    /// Returns `None` if the Job has passed.
-    fn unfinished(&self, server: &ServerClaim) -> Option<Unfinished> {
-        let about = |problem: &String| format!("claim {}, {problem}", server.claim_name);
+    fn job(&self) -> ClaimJob {
         match self {
-            Self::Absent => Some((JobState::Absent, None)),
-            Self::Pending { problem, .. } => Some((JobState::Running, problem.as_ref().map(about))),
-            Self::Failed { problem, .. } => Some((JobState::Failed, Some(about(problem)))),
-            Self::Passed(_) => None,
+            Self::Absent => ClaimJob::Absent,
+            Self::Pending { is_late, problem } => {
+                ClaimJob::Pending { is_late: *is_late, has_problem: problem.is_some() }
+            }
+            Self::Passed(report) => ClaimJob::Passed(log_of(report)),
+            Self::Failed { is_fatal, .. } => ClaimJob::Failed { is_fatal: *is_fatal },
         }
     }
 
-    /// Whether a majority may continue without this Job.
-    fn is_dispensable(&self) -> bool {
-        matches!(
-            self,
-            Self::Pending { is_late: true, .. } | Self::Failed { is_fatal: false, .. } | Self::Passed(_)
-        )
+    fn described(&self, server: &ServerClaim) -> Unfinished {
+        let problem = match self {
+            Self::Pending { problem, .. } => problem.as_ref(),
+            Self::Failed { problem, .. } => Some(problem),
+            Self::Absent | Self::Passed(_) => None,
+        };
+        (self.job().state(), problem.map(|problem| format!("claim {}, {problem}", server.claim_name)))
     }
 }
 
 impl Checks {
-    /// Returns the claims with all acknowledged writes, and the highest term of any log. `size` is that of a new claim.
-    pub fn newest(&self, rigour: Rigour, size: &Quantity) -> Result<(&ServerClaim, u64), Unfinished> {
-        let logs = self.logs(|_| true);
-        let is_enough = rigour == Rigour::Majority
-            && newest_log_so_far(&logs).is_some()
-            && self.0.iter().all(|(_, check)| check.is_dispensable());
-        if let Some(unfinished) = first_unfinished(self.0.iter().map(|(server, check)| (server, check)))
-            && !is_enough
-        {
-            return Err(unfinished);
-        }
-        let refused = |why: String| (JobState::Failed, Some(why));
+    /// Returns the claims with all acknowledged writes, and the id of their ensemble. `size` is that of a new claim.
+    pub fn newest(&self, rigour: Rigour<'_>, size: &Quantity) -> Result<(&ServerClaim, String), Unfinished> {
+        let jobs = self.jobs();
+        let (position, newest) = newest_claim(&jobs, rigour).map_err(|why| self.explain(why, &jobs))?;
         // A file system keeps up to a tenth of a volume for itself.
         let needed = self.reports().filter_map(|report| report.volume_bytes_min).max().unwrap_or(0) / 9 * 10;
         if size.as_u64() < Some(needed) {
             let mib = needed.div_ceil(1 << 20);
-            return Err(refused(format!(
+            let why = format!(
                 "the tree does not fit a new claim of {}: set ensemble.spec.storage.size to {mib}Mi or more",
                 size.0
-            )));
-        }
-        let (position, _) = newest_log(&logs).map_err(|why| refused(self.explain(why, &logs)))?;
-        Ok((&self.0[position].0, logs.iter().map(|(_, it)| it.log.term).max().unwrap_or(0)))
-    }
-
-    /// Returns the reason to wait, if a member that does not serve has a newer log than all that do. Its history may be
-    /// another one, which it notices only when it meets their leader.
-    pub fn ahead_of_serving(&self, serves: impl Fn(&ServerClaim) -> bool) -> Option<Unfinished> {
-        let serves = |position: usize| serves(&self.0[position].0);
-        // Of equal logs, the first one is chosen.
-        let logs = [self.logs(serves), self.logs(|position| !serves(position))].concat();
-        let (newest, _) = newest_log(&logs).ok()?;
-        (logs.iter().any(|(position, _)| serves(*position)) && !serves(newest)).then(|| {
-            let problem = format!(
-                "claim {} has the newest log, but its member does not serve, so its history may differ from that of the \
-                 others: start this member, and read its log",
-                self.0[newest].0.claim_name
             );
-            (JobState::Running, Some(problem))
-        })
+            return Err((JobState::Failed, Some(why)));
+        }
+        Ok((&self.0[position].0, newest.ensemble.clone()))
     }
 
-    /// Returns the state of the seals, which are in the order of the checks. A claim whose check has not passed is not
-    /// waited for again.
-    pub fn sealed(&self, seals: &[Progress]) -> Unfinished {
-        let pairs = || self.0.iter().zip(seals);
-        let Some(unfinished) = first_unfinished(pairs().map(|((server, _), seal)| (server, seal))) else {
-            return (if seals.is_empty() { JobState::Absent } else { JobState::Succeeded }, None);
-        };
-        let (logs, sealed) = (self.logs(|_| true), self.logs(|position| seals[position].report().is_some()));
-        let is_enough = newest_log_so_far(&logs)
-            .is_some_and(|(_, newest)| newest.is_majority(sealed.iter().map(|it| &it.1)))
-            && pairs().all(|((_, check), seal)| {
-                seal.is_dispensable() || check.report().is_none() && matches!(seal, Progress::Pending { .. })
-            });
-        if is_enough { (JobState::Succeeded, None) } else { unfinished }
+    pub fn highest_term(&self) -> u64 {
+        self.reports().filter_map(|report| Some(report.member_data.as_ref()?.term)).max().unwrap_or(0)
     }
 
-    fn reports(&self) -> impl Iterator<Item = &Report> {
+    /// Returns the reason to wait, if a member that does not serve has a newer log than all that do.
+    pub fn ahead_of_serving(&self, serves: impl Fn(&ServerClaim) -> bool) -> Option<Unfinished> {
+        let position = ahead_of_serving(&self.jobs(), |position| serves(&self.0[position].0))?;
+        let problem = format!(
+            "claim {} has the newest log, but its member does not serve, so its history may differ from that of the \
+             others: start this member, and read its log",
+            self.0[position].0.claim_name
+        );
+        Some((JobState::Running, Some(problem)))
+    }
+
+    /// Returns the state of the seals, which are in the order of the checks. `recorded` is the id of the chart's ensemble.
+    pub fn sealed(&self, seals: &[Progress], recorded: Option<&str>) -> Unfinished {
+        if seals.is_empty() {
+            return (JobState::Absent, None);
+        }
+        let missing = missing_seal(&self.jobs(), &Vec::from_iter(seals.iter().map(Progress::job)), recorded);
+        missing.map_or((JobState::Succeeded, None), |position| seals[position].described(&self.0[position].0))
+    }
+
+    pub fn jobs(&self) -> Vec<ClaimJob> {
+        self.0.iter().map(|(_, check)| check.job()).collect()
+    }
+
+    pub fn reports(&self) -> impl Iterator<Item = &Report> {
         self.0.iter().filter_map(|(_, check)| check.report())
     }
 
-    /// Returns the logs of the wanted claims that have data, each with the position of its check.
-    fn logs(&self, is_wanted: impl Fn(usize) -> bool) -> Vec<(usize, ChartLog)> {
-        let wanted = self.0.iter().enumerate().filter(|(position, _)| is_wanted(*position));
-        wanted.filter_map(|(position, (_, check))| Some((position, log_of(check.report()?)?))).collect()
-    }
-
-    fn explain(&self, why: NoNewest, logs: &[(usize, ChartLog)]) -> String {
-        let found = |(position, it): &(usize, ChartLog)| {
-            format!("{} (ensemble {:.8})", self.0[*position].0.claim_name, it.ensemble)
-        };
-        let found = logs.iter().map(found).collect::<Vec<_>>().join(", ");
-        match why {
-            NoNewest::NoMajority if logs.is_empty() => {
+    fn explain(&self, why: NoNewest, jobs: &[ClaimJob]) -> Unfinished {
+        let found = self.0.iter().zip(jobs).filter_map(|((server, _), job)| {
+            Some(format!("{} (ensemble {:.8})", server.claim_name, job.log()?.ensemble))
+        });
+        let found = Vec::from_iter(found).join(", ");
+        let problem = match why {
+            NoNewest::Unread(position) => return self.0[position].1.described(&self.0[position].0),
+            NoNewest::NoMajority if found.is_empty() => {
                 "no PVC has the data of a member of the Helm chart: finish the swap first (the replacement \
                  of ZooKeeper by zkd, see docs/tasks/swap.md)"
                     .to_owned()
@@ -165,13 +141,11 @@ impl Checks {
             NoNewest::NoMajority => format!(
                 "the claims with data, {found}, are no majority of the voters, so they may lack acknowledged writes: repair the members of the chart first, if necessary with zke recover"
             ),
-            NoNewest::SeveralEnsembles => {
-                format!(
-                    "the PVCs have the data of several ensembles, {found}: delete the PVCs that no member \
-                     uses"
-                )
-            }
-        }
+            NoNewest::SeveralEnsembles => format!(
+                "the PVCs have the data of several ensembles, {found}: delete the PVCs that no member uses"
+            ),
+        };
+        (why.state(jobs), Some(problem))
     }
 }
 
@@ -179,19 +153,6 @@ impl Checks {
 /// request: the volume may have the only copy of acknowledged writes.
 fn is_fatal(failure: &JobFailure) -> bool {
     matches!(failure.kind(), Reason::InvalidRequest | Reason::InUse) || failure.kind().is_lasting()
-}
-
-/// Returns the state that says most about all Jobs. A failure that is not fatal counts only after the others have ended.
-fn first_unfinished<'a>(jobs: impl Iterator<Item = (&'a ServerClaim, &'a Progress)>) -> Option<Unfinished> {
-    let rank = |progress: &Progress| match progress {
-        Progress::Absent => 0,
-        Progress::Failed { is_fatal: true, .. } => 1,
-        Progress::Pending { problem: Some(_), .. } => 2,
-        Progress::Pending { .. } => 3,
-        Progress::Failed { .. } => 4,
-        Progress::Passed(_) => 5,
-    };
-    jobs.min_by_key(|(_, progress)| rank(progress)).and_then(|(server, progress)| progress.unfinished(server))
 }
 
 fn log_of(report: &Report) -> Option<ChartLog> {

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use serde_json::json;
 use zke_api::{FromChart, Quantity, ServerClaim};
-use zke_plan::JobState;
+use zke_plan::{JobState, Rigour};
 
-use super::results::{Checks, Progress, Rigour};
+use super::results::{Checks, Progress};
 use super::{names_of, possible_claims};
 use crate::job::finding::Finding;
 
@@ -30,7 +30,7 @@ fn checks(words: &str) -> Checks {
     Checks(possible_claims("zk", &FromChart::default()).into_values().zip(jobs(words)).collect())
 }
 
-fn newest(words: &str, rigour: Rigour, size: &str) -> String {
+fn newest(words: &str, rigour: Rigour<'_>, size: &str) -> String {
     match checks(words).newest(rigour, &Quantity(size.to_owned())) {
         Ok((server, _)) => server.claim_name.clone(),
         Err((state, message)) => format!("{state:?} {}", message.unwrap_or_default()),
@@ -46,13 +46,13 @@ fn every_claim_must_pass_before_the_stop_and_a_majority_after_it() {
         ("9 8 late", "Running", "data-zk-0"),
         ("9 8 corrupt", "Failed claim data-zk-2, corrupt", "data-zk-0"),
         ("9 8 fatal", "Failed claim data-zk-2, fatal", "Failed claim data-zk-2, fatal"),
-        ("late 9 8", "Running", "Running"),
+        ("late 9 8", "Running", "data-zk-1"),
         ("9 late corrupt", "Running", "Running"),
         ("9 blank late", "Running", "Running"),
         ("9 8 absent", "Absent", "Absent"),
         ("9 blank blank", "Failed the claims with data, data-zk-0", "Failed the claims with data, data-zk-0"),
     ] {
-        for (rigour, expected) in [(Rigour::All, before), (Rigour::Majority, after)] {
+        for (rigour, expected) in [(Rigour::All, before), (Rigour::Majority(Some("0a")), after)] {
             let found = newest(words, rigour, "1Gi");
             assert!(found.starts_with(expected), "{words}, {rigour:?}: {found}");
         }
@@ -69,7 +69,7 @@ fn no_majority_ignores_a_conflict_while_its_job_is_tried_again() {
         let pods = [serde_json::from_value(json!({"status": {"containerStatuses": [container]}})).unwrap()];
         let mut checks = checks("9 8 absent");
         checks.0[2].1 = Progress::of(&job, &pods, Finding::at_once(&job, &pods), Timestamp::now()).unwrap();
-        let newest = checks.newest(Rigour::Majority, &Quantity("1Gi".to_owned()));
+        let newest = checks.newest(Rigour::Majority(None), &Quantity("1Gi".to_owned()));
         assert_eq!(
             newest.map(|(server, _)| server.claim_name.as_str()).map_err(|(state, _)| state),
             expected
@@ -109,7 +109,7 @@ fn the_seal_is_complete_when_no_quorum_of_the_chart_can_start() {
         ("7 9 late", "sealed sealed pending", JobState::Succeeded),
         ("7 9 blank", "sealed late sealed", JobState::Running),
     ] {
-        assert_eq!(checks(checked).sealed(&jobs(seals)).0, expected, "{checked}: {seals}");
+        assert_eq!(checks(checked).sealed(&jobs(seals), Some("0a")).0, expected, "{checked}: {seals}");
     }
 }
 

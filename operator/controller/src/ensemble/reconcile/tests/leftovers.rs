@@ -27,7 +27,8 @@ const FIXED: [&str; 10] = [
 ];
 
 /// The objects that may stay or differ, each with the reason.
-const KEPT: [(&str, &str); 4] = [
+const KEPT: [(&str, &str); 5] = [
+    ("configmaps/zk-moved", "it belongs to the claims"),
     ("configmaps/zk-trust", "it is public, and a CronJob that mounts it has no pod between its runs"),
     ("secrets/zk-users-ca", "the certificates of users must still be valid after a revert"),
     (

@@ -77,7 +77,8 @@ impl Store {
                 )
             });
         }
-        if path.starts_with("statefulsets/") && uri.query().is_some_and(|query| query.contains("dryRun")) {
+        let is_tried = path.starts_with("statefulsets/") || path == "persistentvolumeclaims";
+        if is_tried && uri.query().is_some_and(|query| query.contains("dryRun")) {
             return (200, body);
         }
         let key = match path.contains('/') {

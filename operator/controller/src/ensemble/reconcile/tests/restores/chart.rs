@@ -8,6 +8,8 @@ use super::{Cluster, FIRST_CHECK, blank, passed, with_attempt};
 
 const SET: &str = "statefulsets/zk";
 const CLAIM: &str = "persistentvolumeclaims/old";
+const NEW_CLAIM: &str = "persistentvolumeclaims/data-zk-0";
+const HOLDER: &str = "jobs/zk-hold-";
 const LABEL: &str = "zkensemble.dev/without-operator";
 
 fn report() -> Value {
@@ -46,13 +48,32 @@ fn release() -> Cluster {
 /// Runs rounds without Kubernetes' controllers, which know only the operator's StatefulSet.
 async fn checked(cluster: Cluster) -> Cluster {
     let mut cluster = with_attempt(&cluster, &report());
-    for _ in 0..3 {
-        cluster = cluster.round(&[], 0).await;
+    for _ in 0..4 {
+        cluster = prepared(cluster.round(&[], 0).await);
         if !cluster.store.objects.contains_key(SET) {
             break;
         }
     }
     cluster
+}
+
+/// Gives the new claim a volume, and starts the pod of the holder, if the operator has created them.
+fn prepared(cluster: Cluster) -> Cluster {
+    let Some((_, job)) = cluster.store.objects.iter().find(|(key, _)| key.starts_with(HOLDER)) else {
+        return cluster;
+    };
+    let mut pod = job["spec"]["template"].clone();
+    pod["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": "batch/v1", "kind": "Job", "name": "hold", "uid": job["metadata"]["uid"]}]);
+    pod["spec"]["nodeName"] = json!("n1");
+    pod["status"] = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+    cluster
+        .with("pods/holder", pod)
+        .with(NEW_CLAIM, json!({"spec": {"volumeName": "v"}, "status": {"phase": "Bound"}}))
+}
+
+fn has(cluster: &Cluster, prefix: &str) -> bool {
+    cluster.store.objects.keys().any(|key| key.starts_with(prefix))
 }
 
 fn ready(cluster: &Cluster) -> String {
@@ -91,6 +112,9 @@ async fn each_obstacle_keeps_the_members_running_and_is_named() {
         release().with("resourcequotas/q", json!({"status": {"hard": {name: hard}, "used": {name: "1"}}}))
     };
     let on = |key, patch| release().with(key, patch);
+    let unnamed = |field| {
+        on("zkensembles/zk", json!({"metadata": {"annotations": {"zkensemble.dev/unnamed-storage": field}}}))
+    };
     let owner = json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "zk", "uid": "zk"}]);
     let closed = json!({"spec": {"policyTypes": ["Ingress"], "ingress": [{"ports": [{"port": 2181}]}]}});
     let copier = json!({"spec": release().store.objects["pods/zk-0"]["spec"]});
@@ -118,6 +142,14 @@ async fn each_obstacle_keeps_the_members_running_and_is_named() {
             on(CLAIM, json!({"metadata": {"annotations": {"zkensemble.dev/moved-to": "0b"}}}))
                 .with("pods/zk-0", json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}})),
             "who has the newest data",
+        ),
+        (
+            unnamed("size").with(CLAIM, json!({"spec": {"resources": {"requests": {"storage": "90Gi"}}}})),
+            "size to 90Gi",
+        ),
+        (
+            unnamed("storageClassName").with_spec(json!({"storage": {"storageClassName": "slow"}})),
+            "storageClassName to the class",
         ),
         (on("pods/copier", copier), "pod copier can write"),
         (quota("persistentvolumeclaims", "1"), "persistentvolumeclaims would be 2"),
@@ -184,6 +216,38 @@ async fn a_conflicting_history_refuses_the_move_and_its_report_is_kept_after_the
     );
 }
 
+#[tokio::test]
+async fn the_volumes_are_prepared_on_the_members_node_and_released_for_a_pod_elsewhere() {
+    let mut waiting = with_attempt(&release(), &report());
+    for _ in 0..4 {
+        waiting = waiting.round(&[], 0).await;
+    }
+    assert!(ready(&waiting).contains("MovePreparing") && has(&waiting, SET), "{}", ready(&waiting));
+    let annotations = &waiting.store.objects[NEW_CLAIM]["metadata"]["annotations"];
+    assert_eq!(annotations["volume.kubernetes.io/selected-node"], "n1");
+    let given_up = waiting.with_spec(json!({"bootstrap": {"chart": {"checkOnly": true}}}));
+    assert!(!has(&given_up.round(&[], 0).await, HOLDER));
+
+    let stopped = checked(waiting).await;
+    for (node, is_kept) in [("n1", true), ("n2", false)] {
+        let mut reader = stopped.store.objects["pods/holder"].clone();
+        reader["metadata"] = json!({"labels": {"zkensemble.dev/ensemble": "zk", "app.kubernetes.io/managed-by": "zke-operator"}});
+        reader["spec"]["nodeName"] = json!(node);
+        let next = stopped.without("pods/zk-0").with("pods/reader", reader).after(5).await;
+        assert_eq!(has(&next, HOLDER), is_kept, "{node}");
+    }
+}
+
+#[tokio::test]
+async fn another_bootstrap_starts_nothing_beside_the_data_of_the_chart() {
+    let other = release().with_spec(json!({"bootstrap": null, "storage": {"claimPrefix": "zke"}}));
+    for cluster in [other.clone(), other.without(SET).with("persistentvolumeclaims/data-zk-0", json!({}))] {
+        let refused = cluster.round(&[], 0).await;
+        assert!(ready(&refused).contains("would lack their data"), "{}", ready(&refused));
+        assert!(refused.status()["ensembleID"].is_null());
+    }
+}
+
 fn imported(answer: &mut StatusResponse) {
     (answer.serving, answer.ready) = (false, false);
 }
@@ -199,7 +263,8 @@ async fn clients_are_accepted_only_after_the_stop_the_copy_and_the_seal() {
     assert!(said(&stopping, "Available").starts_with("False Moving"));
     assert!(!is_adopted(&stopping, "services/zk-headless"));
 
-    let copying = stopping.without("pods/zk-0").after(9).await;
+    let rolled_back = stopping.with_spec(json!({"bootstrap": {"chart": {"checkOnly": true}}}));
+    let copying = rolled_back.without("pods/zk-0").after(9).await;
     assert!(!copying.command(FIRST_CHECK).contains("--may-run"));
     let command = copying.command("jobs/zk-fill-");
     assert!(
@@ -215,12 +280,9 @@ async fn clients_are_accepted_only_after_the_stop_the_copy_and_the_seal() {
     assert_eq!([&labels["app.kubernetes.io/name"], &labels[LABEL]], ["zookeeper", "zk"]);
     assert_eq!(set["metadata"]["annotations"]["helm.sh/resource-policy"], "keep");
 
-    let lost = copying.answering(imported).without(SET).after(2).await;
-    assert!(
-        ready(&lost).contains("MoveInterrupted") && !lost.store.objects.contains_key(SET),
-        "{}",
-        ready(&lost)
-    );
+    let lost = copying.answering(imported).without(SET).round(&[], 0).await;
+    assert!(lost.status()["ensembleID"].is_null() && !lost.store.objects.contains_key(SET));
+    assert_eq!(lost.status()["stoppedChart"]["ensembleID"], "0a");
 
     let (mut next, mut steps) = (copying.answering(imported), Vec::new());
     for _ in 0..4 {
@@ -231,6 +293,10 @@ async fn clients_are_accepted_only_after_the_stop_the_copy_and_the_seal() {
     assert_eq!(
         next.store.objects[CLAIM]["metadata"]["annotations"]["zkensemble.dev/moved-to"],
         next.status()["ensembleID"]
+    );
+    assert_eq!(
+        next.store.objects["configmaps/zk-moved"]["metadata"]["ownerReferences"][0]["name"],
+        "data-zk-0"
     );
     assert!(ready(&next.answering(|_| {}).after(3).await).starts_with("True AsSpecified"));
 }
