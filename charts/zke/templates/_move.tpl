@@ -34,15 +34,11 @@ that skips the check, so such an object is never pruned.
 {{/* Prints "true" if the operator's members have served the data of this release, and their claims still exist. */}}
 {{- define "zke.hasMoved" -}}
 {{- $name := include "zke.ensemble" . }}
-{{- $found := "" }}
-{{- range (lookup "v1" "PersistentVolumeClaim" (include "zke.namespace" .) "").items }}
-  {{- $annotations := .metadata.annotations | default dict }}
-  {{- $isOurs := and (eq (dig "metadata" "labels" "zkensemble.dev/name" "" .) $name) (not .metadata.deletionTimestamp) }}
-  {{- if and $isOurs (eq (get $annotations "zkensemble.dev/restored-from") "chart") (eq (get $annotations "zkensemble.dev/initialized") "true") }}
-    {{- $found = "true" }}
-  {{- end }}
-{{- end }}
-{{- $found }}
+{{- $namespace := include "zke.namespace" . }}
+{{- /* For 0.6.0: its operator leaves no ConfigMap. */}}
+{{- $marks := lookup "v1" "PersistentVolumeClaim" $namespace (print "zke-" $name "-0") | dig "metadata" "annotations" dict }}
+{{- $hasServed := and (eq (get $marks "zkensemble.dev/restored-from") "chart") (eq (get $marks "zkensemble.dev/initialized") "true") }}
+{{- if or $hasServed (lookup "v1" "ConfigMap" $namespace (print $name "-moved") | dig "data" "hasMoved" "") }}true{{ end }}
 {{- end }}
 
 {{/*

@@ -284,7 +284,7 @@ impl Contents {
     }
 
     fn server_config(&self, settings: &Tls, names: HostNames) -> Result<Arc<ServerConfig>, TlsError> {
-        self.build(settings, Some(names).filter(|_| settings.client_auth != ClientAuth::None))
+        self.build(settings, (settings.client_auth != ClientAuth::None).then_some(names))
     }
 
     /// Builds a configuration that asks clients for a certificate, if `names` says how to verify one.
