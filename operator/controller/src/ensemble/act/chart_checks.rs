@@ -28,6 +28,13 @@ use crate::model::names::ADMIN_PORT;
 /// The cause of a refusal, with its remedy.
 type Checked = Result<(), String>;
 
+/// The pods for which a quota has no room.
+enum Shortage {
+    /// The move works without them, but attaches the old volumes again.
+    OfHolders,
+    OfNeededPods(String),
+}
+
 /// Adds the first obstacle to the observation. `failure` is any other failure of this round.
 pub async fn examine(
     client: &Client,
@@ -61,8 +68,9 @@ pub async fn examine(
                 *check = JobState::Running;
             }
         }
-        Ok(shortage) => from.obstacle = shortage,
-        Err(obstacle) => from.obstacle = Some(obstacle),
+        Ok(None) => {}
+        Ok(Some(Shortage::OfHolders)) => from.skip_holders(),
+        Ok(Some(Shortage::OfNeededPods(obstacle))) | Err(obstacle) => from.obstacle = Some(obstacle),
     }
 }
 
@@ -267,7 +275,7 @@ async fn admits_pods(
     template: &WantedTemplate,
     (from, old_set): (&Move, &StatefulSet),
     quotas: &[ResourceQuota],
-) -> Result<Option<String>, String> {
+) -> Result<Option<Shortage>, String> {
     let set = stateful_set(ensemble, template, ensemble.spec.replicas, None);
     // The quota for StatefulSets has room after the old one is deleted.
     let refusal = dry_run(client, ensemble, &set).await.filter(|why| quota::requested(why).is_none());
@@ -295,19 +303,24 @@ async fn admits_pods(
     let exchange =
         |old, old_template, new| Exchange { old, old_template, new, requested: Default::default() };
     let [import, seal, (holder, _)] = &jobs;
-    let [import, seals] = [import, seal].map(|(job, count)| {
-        let of_members = members.iter().map(|new| {
-            exchange(
-                from.writers.iter().find(|pod| pod.metadata.name == new.metadata.name),
-                old_template,
-                new,
-            )
+    let shortage = |holders: usize| {
+        let [import, seals] = [import, seal].map(|(job, count)| {
+            let of_members = members.iter().map(|new| {
+                let old = from.writers.iter().find(|pod| pod.metadata.name == new.metadata.name);
+                exchange(old, old_template, new)
+            });
+            let of_holders =
+                (0..holders).map(|position| exchange(from.holders().nth(position), None, holder));
+            Vec::from_iter(of_members.chain(of_holders).chain((0..*count).map(|_| exchange(None, None, job))))
         });
-        let of_holders = (0..each).map(|position| exchange(from.holders().nth(position), None, holder));
-        of_members.chain(of_holders).chain((0..*count).map(|_| exchange(None, None, job))).collect::<Vec<_>>()
-    });
-    let shortage = quota::shortage_of_stages(quotas, &ranges, &[&import, &seals]);
-    Ok(shortage.map(|why| format!("{why}. The new pods include the Jobs of the move: raise the quota")))
+        quota::shortage_of_stages(quotas, &ranges, &[&import, &seals])
+    };
+    Ok(match shortage(from.holders().count()) {
+        Some(why) => Some(Shortage::OfNeededPods(format!(
+            "{why}. The new pods include the Jobs of the move: raise the quota"
+        ))),
+        None => shortage(each).map(|_| Shortage::OfHolders),
+    })
 }
 
 async fn list<K: Object>(client: &Client, ensemble: &Ensemble) -> Result<Vec<K>, String> {

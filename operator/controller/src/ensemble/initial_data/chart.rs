@@ -267,7 +267,7 @@ impl Move {
             claims: ChartClaims::of(self.claims.len(), self.moved().len(), &self.checks),
             is_check_only: self.is_check_only,
             has_stopped: self.has_stopped,
-            preparation: self.preparation.state,
+            preparation: self.preparation.state(),
             has_obstacle: self.obstacle.is_some(),
             seal: self.seal,
         }
@@ -295,6 +295,12 @@ impl Move {
     /// Returns a Job like those that keep the volumes attached, for a dry run.
     pub fn sample_hold(&self, ensemble: &Ensemble) -> Option<Job> {
         Some(jobs::hold(ensemble, ensemble.names.hold_job("0"), self.servers.values().next()?, "node"))
+    }
+
+    /// Lets the move continue without the holders that it has not created yet.
+    pub fn skip_holders(&mut self) {
+        self.preparation.missing_holders.clear();
+        self.forecast.iter_mut().for_each(|forecast| forecast.attaches_for_each_job = true);
     }
 
     /// Returns the pods that keep the volumes attached.

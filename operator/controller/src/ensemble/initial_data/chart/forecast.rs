@@ -19,6 +19,7 @@ const BYTES_PER_S: u64 = 10 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
     pause_s: u64,
+    pub(super) attaches_for_each_job: bool,
     /// `None` if no member reports a session.
     shortest_session_ms: Option<u64>,
 }
@@ -41,6 +42,7 @@ impl Forecast {
         let tree_bytes = reports.iter().filter_map(|report| report.memory_bytes).max()?;
         Some(Self {
             pause_s: STEPS_S + ROUNDS * start_s + tree_bytes / BYTES_PER_S,
+            attaches_for_each_job: false,
             shortest_session_ms: reports.iter().filter_map(|report| report.shortest_session_ms).min(),
         })
     }
@@ -53,6 +55,11 @@ impl fmt::Display for Forecast {
             "Clients will wait about {} s, plus the time in which your storage attaches a volume",
             self.pause_s
         )?;
+        if self.attaches_for_each_job {
+            formatter.write_str(
+                ", three times. Once is enough if the ResourceQuota has room for one more small pod for each member",
+            )?;
+        }
         let Some(timeout_ms) = self.shortest_session_ms else { return Ok(()) };
         write!(formatter, ". The shortest session timeout is {} s", timeout_ms as f64 / 1_000.0)?;
         if timeout_ms <= self.pause_s * 1_000 {

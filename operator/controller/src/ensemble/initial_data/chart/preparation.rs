@@ -26,13 +26,12 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 #[derive(Clone, Debug, Default)]
 pub struct Preparation {
-    pub state: JobState,
     /// What the move waits for.
     pub message: Option<String>,
     /// The holders that must be deleted.
     pub(super) outdated: Vec<Job>,
     missing_claims: Vec<PersistentVolumeClaim>,
-    missing_holders: Vec<Job>,
+    pub(super) missing_holders: Vec<Job>,
 }
 
 impl Preparation {
@@ -72,12 +71,15 @@ impl Preparation {
             wanted.push(holder.name_any());
         }
         seen.outdated = holders.filter(|job| !wanted.contains(&job.name_any())).cloned().collect();
-        seen.state = match seen.message {
-            _ if !seen.missing_claims.is_empty() || !seen.missing_holders.is_empty() => JobState::Absent,
+        Ok(seen)
+    }
+
+    pub(super) fn state(&self) -> JobState {
+        match self.message {
+            _ if !self.missing_claims.is_empty() || !self.missing_holders.is_empty() => JobState::Absent,
             Some(_) => JobState::Running,
             None => JobState::Succeeded,
-        };
-        Ok(seen)
+        }
     }
 
     fn note_claim(

@@ -239,6 +239,18 @@ async fn the_volumes_are_prepared_on_the_members_node_and_released_for_a_pod_els
 }
 
 #[tokio::test]
+async fn a_quota_without_room_for_the_holder_only_makes_the_pause_longer() {
+    let quota = json!({"status": {"hard": {"pods": "2"}, "used": {"pods": "1"}}});
+    let mut cluster = with_attempt(&release().with("resourcequotas/q", quota), &report());
+    for _ in 0..3 {
+        cluster = cluster.round(&[], 0).await;
+    }
+    let bound = json!({"spec": {"volumeName": "v"}, "status": {"phase": "Bound"}});
+    let stopped = cluster.with(NEW_CLAIM, bound).round(&[], 0).await;
+    assert!(!has(&stopped, SET) && !has(&stopped, HOLDER), "{}", ready(&stopped));
+}
+
+#[tokio::test]
 async fn another_bootstrap_starts_nothing_beside_the_data_of_the_chart() {
     let other = release().with_spec(json!({"bootstrap": null, "storage": {"claimPrefix": "zke"}}));
     for cluster in [other.clone(), other.without(SET).with("persistentvolumeclaims/data-zk-0", json!({}))] {
