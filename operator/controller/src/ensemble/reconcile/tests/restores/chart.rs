@@ -177,7 +177,8 @@ async fn each_obstacle_keeps_the_members_running_and_is_named() {
 
 #[tokio::test]
 async fn the_pods_of_the_checks_cause_no_refusal_and_no_stop() {
-    let quota = |used| json!({"status": {"hard": {"limits.memory": "2Gi"}, "used": {"limits.memory": used}}});
+    let quota =
+        |used| json!({"status": {"hard": {"limits.memory": "2112Mi"}, "used": {"limits.memory": used}}});
     let begun = release().with("resourcequotas/q", quota("0")).round(&[], 0).await;
     let recent = json!({"metadata": {"creationTimestamp": jiff::Timestamp::now().to_string()}});
     let crowded =
