@@ -78,7 +78,7 @@ fn the_values_for_production_give_the_objects_of_the_checklist() -> Result<()> {
     };
     let values = examples.join("production-values.yaml").display().to_string();
     let wanted =
-        objects(fs::read_to_string(examples.join("production.yaml"))?.replace("main", "shop-zookeeper"))?;
+        objects(fs::read_to_string(examples.join("production.yaml"))?.replace(": main", ": shop-zookeeper"))?;
     for mode in ["ensemble.dropIn=false", "ensemble.moveToOperator=move"] {
         let rendered = render(&["--values", &values, "--set", mode, "--set", "serviceAccount.name=zk"])?;
         ensure!(warnings(&rendered)?.is_empty(), "{mode}: {:?}", warnings(&rendered));
