@@ -13,6 +13,7 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::kubernetes::apply::patch_params;
+use crate::kubernetes::pods;
 
 /// The time after the grace period in which a working node reports the end of a pod.
 const REPORT_TIME: SignedDuration = SignedDuration::from_mins(1);
@@ -33,13 +34,12 @@ pub async fn remove_all(api: &Api<Pod>, job: &Job, pods: &[Pod]) {
 }
 
 fn is_lost(pod: &Pod, job: &Job, now: Timestamp) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     // Only the finalizer of another controller holds such a pod.
     let is_removed = pod.metadata.deletion_grace_period_seconds == Some(0)
         && pod.finalizers().iter().all(|name| name != TRACKING);
     pod.metadata.deletion_timestamp.as_ref().is_some_and(|end| now.duration_since(end.0) > REPORT_TIME)
         && pod.owner_references().iter().any(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
-        && !matches!(phase, Some("Succeeded" | "Failed"))
+        && !pods::has_ended(pod)
         && !is_removed
 }
 

@@ -1,4 +1,4 @@
-//! The readiness of any pod. Pure.
+//! The readiness and the end of any pod. Pure.
 
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 
@@ -15,4 +15,9 @@ pub fn ready(pod: &Pod) -> Option<&PodCondition> {
 /// Whether the pod accepts clients and is not being deleted.
 pub fn is_serving(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_none() && is_ready(pod)
+}
+
+/// Whether all containers of the pod have ended permanently.
+pub fn has_ended(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
 }

@@ -8,7 +8,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{ListParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use zke_api::{MAY_MOVE_ANNOTATION, NAME_LABEL, STOPPED_FOR_ANNOTATION, WITHOUT_OPERATOR_LABEL};
-use zke_plan::{ChartClaims, JobState, ORDINALS_MAX, Reason};
+use zke_plan::{ChartClaims, JobState, Reason};
 
 use super::admission::{CHECK_TIME_MAX, dry_run};
 use crate::ensemble::build::member_pod::member_pod;
@@ -50,9 +50,11 @@ pub async fn examine(
         failure.map_or(Ok(()), Err)?;
         admits_operator(ensemble, observation, template)?;
         let quotas = list(client, ensemble).await?;
-        let class = class_of_new_claims(client, ensemble).await?;
-        keeps_storage(ensemble, (from, set), class.as_deref())?;
-        has_volumes(client, ensemble, observation, (from, class.as_ref()), &quotas).await?;
+        // A full quota also hides the class, and its own message has the remedy.
+        let class = class_of_new_claims(client, ensemble, observation).await;
+        let known = class.as_ref().ok().and_then(Option::as_ref);
+        has_volumes(client, ensemble, observation, (from, known), &quotas).await?;
+        keeps_storage(ensemble, (from, set), class?.as_deref())?;
         admits_pods(client, ensemble, template, (from, set), &quotas).await
     };
     let checked = tokio::time::timeout(CHECK_TIME_MAX, Box::pin(checked)).await;
@@ -84,7 +86,7 @@ fn to_stop<'a>(ensemble: &Ensemble, from: &'a Move) -> Result<Option<&'a Statefu
         ));
     }
     // The first pod is ready only while it serves.
-    let serves = from.writers.iter().any(|pod| pod.name_any() == ensemble.names.pod(0) && is_ready(pod));
+    let serves = from.member(ensemble, 0).is_some_and(is_ready);
     match (claims, &from.set) {
         (ChartClaims::PartlyMoved | ChartClaims::Moved, Some(_)) if serves => Err(format!(
             "the members of the Helm chart serve, but the PVCs {} are marked as already moved to the \
@@ -177,18 +179,22 @@ fn admits_operator(ensemble: &Ensemble, observation: &Observation, template: &Wa
 }
 
 /// Returns the class of the new claims. Without one in the spec, only the API server knows it.
-async fn class_of_new_claims(client: &Client, ensemble: &Ensemble) -> Result<Option<String>, String> {
-    if let Some(class) = &ensemble.spec.storage.storage_class_name {
-        return Ok(Some(class.clone()));
-    }
-    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
-    // No member has this ordinal, so the name is free.
-    let sample = claim_of(ensemble, ORDINALS_MAX);
-    match api.create(&PostParams { dry_run: true, ..post_params() }, &sample).await {
-        Ok(claim) => Ok(claim.spec.and_then(|spec| spec.storage_class_name)),
-        // The quota is checked for the real claims.
-        Err(kube::Error::Api(status)) if quota::requested(&status.message).is_some() => Ok(None),
-        Err(error) => Err(Error::kubernetes("trying to create a new PVC")(error).chain()),
+async fn class_of_new_claims(
+    client: &Client,
+    ensemble: &Ensemble,
+    observation: &Observation,
+) -> Result<Option<String>, String> {
+    let class_of = |claim: &PersistentVolumeClaim| claim.spec.as_ref()?.storage_class_name.clone();
+    match (&ensemble.spec.storage.storage_class_name, observation.claims.values().next()) {
+        (Some(class), _) => Ok(Some(class.clone())),
+        (None, Some(claim)) => Ok(class_of(claim)),
+        (None, None) => {
+            let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &ensemble.names.namespace);
+            let tried =
+                api.create(&PostParams { dry_run: true, ..post_params() }, &claim_of(ensemble, 0)).await;
+            let tried = tried.map_err(|error| Error::kubernetes("trying to create a new PVC")(error).chain());
+            Ok(class_of(&tried?))
+        }
     }
 }
 
@@ -216,7 +222,7 @@ fn keeps_storage(ensemble: &Ensemble, (from, set): (&Move, &StatefulSet), class:
     match changes.next().filter(|_| is_unnamed("storageClassName")) {
         None => Ok(()),
         Some((claim, had, class)) => Err(format!(
-            "PVC {} has the class \"{had}\", but the new PVCs would have \"{class}\": set the Helm value \
+            "PVC {} has the class {had:?}, but the new PVCs would have {class:?}: set the Helm value \
              ensemble.spec.storage.storageClassName to the class that you want",
             claim.name_any()
         )),

@@ -243,7 +243,7 @@ impl Move {
     }
 
     /// Returns the pod of a member of the chart.
-    fn member(&self, ensemble: &Ensemble, ordinal: u32) -> Option<&Pod> {
+    pub fn member(&self, ensemble: &Ensemble, ordinal: u32) -> Option<&Pod> {
         self.writers.iter().find(|pod| pod.name_any() == ensemble.names.pod(ordinal))
     }
 
@@ -333,11 +333,9 @@ impl Move {
 
 /// Whether a pod that has not ended needs one of these claims, even if it only reads.
 fn uses(claims: &[&str], pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let mut sources = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
-    !matches!(phase, Some("Succeeded" | "Failed"))
-        && sources.any(|it| claims.contains(&it.claim_name.as_str()))
+    !pods::has_ended(pod) && sources.any(|it| claims.contains(&it.claim_name.as_str()))
 }
 
 fn is_moved(claim: &PersistentVolumeClaim) -> bool {

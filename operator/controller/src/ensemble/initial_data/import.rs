@@ -17,7 +17,7 @@ use crate::ensemble::initial_data::{ArchiveLookup, Data, Files};
 use crate::error::Error;
 use crate::job::claims::is_mounted_read_only;
 use crate::job::outcome::Position;
-use crate::kubernetes::pages;
+use crate::kubernetes::{pages, pods};
 
 /// Why the files of a swapped ZooKeeper are refused.
 pub const REPLACED: &str = "zkd has replaced this ZooKeeper in place (the swap), so ZooKeeper's files lack \
@@ -107,11 +107,7 @@ fn claim_of_set<'a>(claims: &[&'a str], set: &StatefulSet) -> Option<&'a str> {
 
 /// Returns the claim that the pod may write to. A pod that has ended, or that mounts it read-only, does not count.
 pub fn claim_of_pod<'a>(claims: &[&'a str], pod: &Pod) -> Option<&'a str> {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    if matches!(phase, Some("Succeeded" | "Failed")) {
-        return None;
-    }
-    let spec = pod.spec.as_ref()?;
+    let spec = pod.spec.as_ref().filter(|_| !pods::has_ended(pod))?;
     let volumes = spec.volumes.iter().flatten().filter(|volume| !is_mounted_read_only(spec, volume));
     let mut mounted = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
     mounted.find_map(|source| {

@@ -115,8 +115,7 @@ pub(super) fn of_template(ensemble: &Ensemble, observation: &Observation, revisi
 /// Describes a pod that is being deleted. `end` is the time by which it should have ended.
 fn describe_terminating(pod: &Pod, end: Timestamp, now: Timestamp) -> String {
     let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    let may_run = node.is_some() && !matches!(phase, Some("Succeeded" | "Failed"));
+    let may_run = node.is_some() && !pods::has_ended(pod);
     let is_overdue = now.as_second() - end.as_second() >= ENDING_S;
     if is_overdue && !may_run && !pod.finalizers().is_empty() {
         return format!(

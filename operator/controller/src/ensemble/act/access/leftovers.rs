@@ -12,7 +12,7 @@ use super::cert_manager::{CERTIFICATE_ANNOTATION, Certificate};
 use crate::certificates::secrets;
 use crate::error::Error;
 use crate::kubernetes::apply::{self, Object};
-use crate::kubernetes::pages;
+use crate::kubernetes::{pages, pods};
 use crate::model::ensemble::Ensemble;
 use crate::model::ownership::is_owned;
 
@@ -78,10 +78,7 @@ async fn own<K: Object>(client: &Client, ensemble: &Ensemble, name: &str) -> Res
 
 /// Whether any pod of the namespace still needs the Secret, and could not restart without it.
 async fn is_mounted(client: &Client, namespace: &str, name: &str) -> Result<bool, Error> {
-    let needs = |pod: &Pod| {
-        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        !matches!(phase, Some("Succeeded" | "Failed")) && refers_to(&json!(pod.spec), name)
-    };
+    let needs = |pod: &Pod| !pods::has_ended(pod) && refers_to(&json!(pod.spec), name);
     let found = pages::list(&Api::namespaced(client.clone(), namespace), &ListParams::default(), needs).await;
     Ok(!found.map_err(Error::kubernetes("looking for pods that use old keys"))?.is_empty())
 }

@@ -115,6 +115,7 @@ async fn each_obstacle_keeps_the_members_running_and_is_named() {
     let unnamed = |field| {
         on("zkensembles/zk", json!({"metadata": {"annotations": {"zkensemble.dev/unnamed-storage": field}}}))
     };
+    let own = json!({"zkensemble.dev/name": "zk", "app.kubernetes.io/managed-by": "zke-operator"});
     let owner = json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "zk", "uid": "zk"}]);
     let closed = json!({"spec": {"policyTypes": ["Ingress"], "ingress": [{"ports": [{"port": 2181}]}]}});
     let copier = json!({"spec": release().store.objects["pods/zk-0"]["spec"]});
@@ -149,6 +150,13 @@ async fn each_obstacle_keeps_the_members_running_and_is_named() {
         ),
         (
             unnamed("storageClassName").with_spec(json!({"storage": {"storageClassName": "slow"}})),
+            "storageClassName to the class",
+        ),
+        (
+            unnamed("storageClassName").with(
+                NEW_CLAIM,
+                json!({"metadata": {"labels": own}, "spec": {"storageClassName": "slow", "volumeName": "v"}, "status": {"phase": "Bound"}}),
+            ),
             "storageClassName to the class",
         ),
         (on("pods/copier", copier), "pod copier can write"),
