@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use zke_e2e::backups::{claim, ended};
+use zke_e2e::chart_move::ChartMove;
 use zke_e2e::document::typed;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, images, manifest, uids};
 use zke_e2e::image::Image;
@@ -39,6 +40,12 @@ fn an_ensemble_of_the_latest_release_is_upgraded_and_reverted_under_load() -> Re
 fn an_ensemble_of_0_1_0_is_refused_and_upgraded_with_a_full_stop() -> Result<()> {
     let rules = Rules::for_ensembles(&[3, 1]).except(Rule::Label, "0.1.0 does not label all of its objects");
     with_release(&Scenario::under("from-old-release", rules)?, RELEASES[1], full_stop)
+}
+
+#[test]
+#[ignore = "needs the local cluster and the Git history: cargo xtask test --only upgrade"]
+fn moves_that_the_latest_release_has_checked_or_begun_continue() -> Result<()> {
+    with_release(&Scenario::under("moves-of-release", Rules::for_ensembles(&[3, 3]))?, LATEST, continue_moves)
 }
 
 /// Runs a test that begins with the operator of a release.
@@ -91,6 +98,42 @@ fn upgrade(scenario: &Scenario, release: Release) -> Result<()> {
     writer
         .report(&format!("an upgrade from {}, reverted and repeated", release.version), begun.elapsed())
         .map(drop)
+}
+
+/// The chart and the members stay those of the release. One move is halted by a return to its check.
+fn continue_moves(scenario: &Scenario, release: Release) -> Result<()> {
+    let chart = history::sources(release.commit)?.join("charts/zke");
+    let apply = |name: &str, flags: &str| {
+        let (namespace, values) = (&scenario.namespace, scenario.chart_values());
+        let helm = format!("helm upgrade --install -n {namespace} {name} '{}' {values}", chart.display());
+        typed(scenario, &format!("{helm} --set fullnameOverride={name},ensemble.dropIn=true {flags}"))
+            .map(drop)
+    };
+    let zke = |name: &str, command: &str| {
+        typed(scenario, &format!("zke -n {} -e {name} {command}", scenario.namespace))
+    };
+    let [checked, begun] = ["checked", "begun"].map(|name| {
+        apply(name, "--wait")?;
+        zke(name, "create /kept data")?;
+        let moving = ChartMove::before(scenario, name)?;
+        apply(name, "--set ensemble.moveToOperator=check")?;
+        moving.expect_checked().map(|_| moving)
+    });
+    let (checked, begun) = (checked?, begun?);
+    begun.before_the_seal(
+        || apply("begun", "--set ensemble.moveToOperator=move"),
+        || {
+            begun.ensemble.patch(&json!({"spec": {"bootstrap": {"chart": {"checkOnly": true}}}}))?;
+            begun.ensemble.wait_for_reason("Stalled", "MoveInterrupted")?;
+            install_operator(scenario, scenario.checkout.root(), PRESENT_VERSION)
+        },
+    )?;
+    apply("checked", "--set ensemble.moveToOperator=move")?;
+    for moving in [begun, checked] {
+        moving.expect_moved()?;
+        ensure!(zke(&moving.ensemble.name, "get /kept")?.trim() == "data");
+    }
+    Ok(())
 }
 
 fn full_stop(scenario: &Scenario, release: Release) -> Result<()> {
