@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Pages in which code spans with at least two underscores are names of tests.
-const PAGES: [&str; 2] = ["docs/reference/consistency.md", "docs/reference/security.md"];
+const PAGES: [&str; 1] = ["docs/internals/guarantees.md"];
 
 pub fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder of sources").flatten() {

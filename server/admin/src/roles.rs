@@ -229,10 +229,10 @@ mod tests {
 
     #[test]
     fn the_security_page_contains_the_role_table() {
-        let document = include_str!("../../../docs/reference/security.md");
+        let document = include_str!("../../../docs/internals/guarantees.md");
         assert!(
             document.contains(&table()),
-            "docs/reference/security.md shall have this table:\n{}",
+            "docs/internals/guarantees.md shall have this table:\n{}",
             table()
         );
     }
