@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Pages in which code spans with at least two underscores are names of tests.
-const PAGES: [&str; 1] = ["docs/internals/guarantees.md"];
+/// The page in which code spans with at least two underscores are names of tests.
+const PAGE: &str = "docs/internals/guarantees.md";
 
 pub fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder of sources").flatten() {
@@ -32,12 +32,10 @@ fn every_test_named_in_the_documentation_exists() {
         sources(&root.join(folder), &mut files);
     }
     let text: String = files.iter().map(|file| fs::read_to_string(file).expect("a source")).collect();
-    for page in PAGES {
-        let content = fs::read_to_string(root.join(page)).expect("a page");
-        let named: BTreeSet<&str> =
-            content.split('`').skip(1).step_by(2).filter(|word| is_test_name(word)).collect();
-        assert!(named.len() > 5, "{page} names {named:?}");
-        let missing: Vec<_> = named.iter().filter(|name| !text.contains(&format!("fn {name}("))).collect();
-        assert!(missing.is_empty(), "{page} names tests that are not there: {missing:?}");
-    }
+    let content = fs::read_to_string(root.join(PAGE)).expect("a page");
+    let named: BTreeSet<&str> =
+        content.split('`').skip(1).step_by(2).filter(|word| is_test_name(word)).collect();
+    assert!(named.len() > 5, "{PAGE} names {named:?}");
+    let missing: Vec<_> = named.iter().filter(|name| !text.contains(&format!("fn {name}("))).collect();
+    assert!(missing.is_empty(), "{PAGE} names tests that are not there: {missing:?}");
 }

@@ -4,7 +4,7 @@
 //! An identity is `zkensemble://<namespace>/<ensemble>/<name>`. The name is that of a pod,
 //! `<ensemble>-<n>`, or `operator`, `backup` or `restore`. Other names have no role. Each role has
 //! only the permissions that it needs, so a stolen backup certificate cannot write.
-//! `docs/reference/security.md` shows the table.
+//! `docs/internals/guarantees.md` shows the table.
 
 use crate::v1::admin_server::SERVICE_NAME;
 

@@ -2,7 +2,7 @@
 //!
 //! A chain is the log of one history of one ensemble. Its chunks are never changed, and may overlap. Their names say
 //! enough to continue a chain, to show its periods and to delete its old part, so only reading needs a secret key.
-//! `docs/reference/log-archive.md` explains the terms.
+//! `docs/reference/glossary.md` explains the terms.
 
 mod chain;
 mod directory;
