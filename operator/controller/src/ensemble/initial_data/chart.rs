@@ -132,12 +132,14 @@ impl Restoration {
 
         let (mut seals, mut seal_jobs, mut failed_seals) = (Vec::new(), Vec::new(), Vec::new());
         for (server, _) in checks.0.iter().filter(|_| rigour != Rigour::All) {
-            let pod = json!(jobs::seal(ensemble, String::new(), &server.claim_name).spec);
+            let mut job = jobs::seal(ensemble, String::new(), &server.claim_name);
+            let pod = json!(job.spec);
             let name = ensemble.names.seal_job(&source.digest(&format!("{pod}{own_uid:?}")));
             seals.push(
                 progress(client, jobs.get(&name), |job, _| is_due_again(job), &mut failed_seals).await?,
             );
-            seal_jobs.push(jobs::seal(ensemble, name, &server.claim_name));
+            job.metadata.name = Some(name);
+            seal_jobs.push(job);
         }
         (from.seal, from.seal_message) = checks.sealed(&seals, recorded);
         self.chart = Some(Move { seal_jobs, failed_seals, ..from });

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::{Api, Client, ResourceExt};
-use serde_json::json;
 use zke_api::ServerClaim;
 use zke_plan::JobState;
 
@@ -122,8 +121,9 @@ impl Preparation {
 
 /// Builds a holder. The pod of a Job never changes, so the name depends on the whole pod.
 fn holder(ensemble: &Ensemble, server: &ServerClaim, node: &str) -> Job {
-    let pod = json!(jobs::hold(ensemble, String::new(), server, node).spec);
-    jobs::hold(ensemble, ensemble.names.hold_job(&format!("{:.8}", digest(&pod))), server, node)
+    let mut job = jobs::hold(ensemble, String::new(), server, node);
+    job.metadata.name = Some(ensemble.names.hold_job(&format!("{:.8}", digest(&job.spec))));
+    job
 }
 
 /// Whether the claims of a holder are being deleted, or a pod on another node waits for them.
