@@ -149,7 +149,7 @@ impl<'a> Release<'a> {
                 automate(Value::Null)?;
                 site.run(&format!(
                     "k delete zke {NAME} --cascade=foreground
-                    k wait --for=delete statefulset/{NAME} service/{NAME}-headless --timeout=5m"
+                    k wait --for=delete statefulset,service --selector zkensemble.dev/name={NAME} --timeout=5m"
                 ))
                 .map(drop)
             },
