@@ -42,6 +42,9 @@ replicaCount is {{ $asked }}, but {{ $replicas }} members are created: an ensemb
 {{- with .values.resources }}{{ include "zke.compact" . }}{{ $_ := set $.spec "resources" . }}{{ end }}
 {{- if eq (toString (.values.pdb).create) "false" }}{{ $_ := set .spec "podDisruptionBudget" (dict "enabled" false) }}{{ end }}
 {{- if contains "OnDelete" (toJson .values.updateStrategy) }}{{ $_ := set .spec "updatePolicy" (dict "type" "Manual") }}{{ end }}
+{{- if and (kindIs "map" .values.updateStrategy) .values.updateStrategy.rollingUpdate }}
+updateStrategy.rollingUpdate is ignored: all members are updated, one at a time.
+{{- end }}
 {{- $inherited := dict "labels" (deepCopy .values.commonLabels) "annotations" (deepCopy .values.commonAnnotations) }}
 {{- range $entries := $inherited }}
   {{- range keys $entries }}

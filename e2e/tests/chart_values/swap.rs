@@ -114,3 +114,14 @@ fn values_that_name_bitnamis_container_name_zkd() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm: cargo xtask test --only clients"]
+fn a_partition_causes_a_warning_in_each_deployment() -> Result<()> {
+    for mode in ["ensemble.useOperator=false", "ensemble.dropIn=false,ensemble.useOperator=true"] {
+        let values = format!("{mode},updateStrategy.rollingUpdate.partition=2");
+        let said = warnings(&render(&["--set", &values])?)?.concat();
+        ensure!(said.contains("updateStrategy.rollingUpdate is ignored"), "{values}: {said}");
+    }
+    Ok(())
+}

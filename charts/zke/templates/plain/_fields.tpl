@@ -11,9 +11,6 @@
 {{- if and .spec.monitoring (not (.root.Capabilities.APIVersions.Has "monitoring.coreos.com/v1")) }}
 metrics.serviceMonitor is ignored: the cluster does not know PodMonitors.
 {{- end }}
-{{- if and (kindIs "map" .values.updateStrategy) .values.updateStrategy.rollingUpdate }}
-updateStrategy.rollingUpdate is ignored: all members are updated, one at a time.
-{{- end }}
 {{- if not (has .spec.server.logging.level (list "error" "warn" "info" "debug" "trace")) }}
 logLevel is ignored: set it to ERROR, WARN, INFO, DEBUG or TRACE.
   {{- $_ := set .spec.server.logging "level" "info" }}
