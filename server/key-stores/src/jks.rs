@@ -20,6 +20,8 @@ pub struct KeyStore {
     /// The first key entry, and the others that the password decrypts.
     pub keys: Vec<KeyEntry>,
     pub trusted: Vec<Vec<u8>>,
+    /// Whether it has certificates without Java's mark for trusted ones. Only PKCS#12 has such a mark.
+    pub has_unmarked: bool,
 }
 
 /// A key, and its chain, leaf first.

@@ -165,8 +165,9 @@ impl BagContents {
             }
             keys.push((PrivatePkcs8KeyDer::from(key), chain));
         }
+        let has_unmarked = certificates.iter().any(|certificate| !certificate.is_trusted);
         let trusted = certificates.into_iter().filter(|certificate| certificate.is_trusted);
-        Ok(KeyStore { keys, trusted: trusted.map(|certificate| certificate.der).collect() })
+        Ok(KeyStore { keys, trusted: trusted.map(|certificate| certificate.der).collect(), has_unmarked })
     }
 }
 

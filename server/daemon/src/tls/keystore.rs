@@ -31,6 +31,11 @@ pub enum StoreError {
     NoKey,
     #[error("there is no certificate in it")]
     NoCertificate,
+    #[error(
+        "its certificates lack Java's mark for trusted ones, as in a store from OpenSSL, so ZooKeeper ignores them too: \
+         use the CA as a PEM file, or write a store with keytool (keytool -importcert -file CA.pem -keystore NEW)"
+    )]
+    Unmarked,
     #[error("the password of the key store does not decrypt its private key: correct the password")]
     KeyPassword,
     #[error(
@@ -116,11 +121,11 @@ pub fn trusted(
     if kind == StoreKind::Pem {
         return Ok(pem::certificates(bytes)?);
     }
-    let KeyStore { keys, mut trusted } = java_store(kind, bytes, password)?;
+    let KeyStore { keys, mut trusted, has_unmarked } = java_store(kind, bytes, password)?;
     // Java also trusts the certificate of each key entry.
     trusted.extend(keys.into_iter().filter_map(|(_, chain)| chain.into_iter().next()));
     if trusted.is_empty() {
-        return Err(StoreError::NoCertificate);
+        return Err(if has_unmarked { StoreError::Unmarked } else { StoreError::NoCertificate });
     }
     Ok(trusted.into_iter().map(CertificateDer::from).collect())
 }
@@ -230,5 +235,13 @@ mod tests {
         assert!(message(StoreKind::Pem, encrypted).contains("write ssl.keyStore.password"));
         assert!(message(StoreKind::Jks, encrypted).contains("it is a PEM file"));
         assert!(message(StoreKind::Pem, protected).contains("it is not PEM"));
+    }
+
+    /// The store is from `openssl pkcs12 -export -nokeys -passout pass:`.
+    #[test]
+    fn a_trust_store_from_openssl_is_refused_with_the_cause() {
+        let bytes = include_bytes!("../../../key-stores/src/testdata/unmarked.p12");
+        let message = trusted(StoreKind::Pkcs12, bytes, None).unwrap_err().to_string();
+        assert!(message.contains("Java's mark") && message.contains("keytool -importcert"), "{message}");
     }
 }
