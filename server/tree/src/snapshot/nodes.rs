@@ -1,8 +1,9 @@
 //! Reads the nodes of one subtree from a snapshot, without building the tree.
 //!
 //! A snapshot can have a node before its parent, so it is read in passes. The first pass finds the names of the nodes
-//! with children. Each later pass visits the nodes whose parent was visited before. That usually takes one pass, and at
-//! most one for each level of the tree.
+//! with children. The nodes are then visited in rounds, each in the order of the snapshot: a node is in the round of its
+//! parent, or in the next one if the snapshot has it before its parent. A pass visits one round while it reads, and keeps
+//! as many later rounds in memory as fit. So only a large subtree can need more than two passes.
 //!
 //! The order of the visits depends only on the snapshot and the path. It must never change, because the progress of a
 //! restore is a position in this order. The digest is not checked: the caller checks the checksums of the file.
@@ -23,6 +24,10 @@ use crate::tree::node::Extra;
 use crate::tree::record::Record;
 use crate::tree::stat_of;
 
+/// The memory for the nodes of later rounds. Two passes in a row visit at least this much, and a Job with little memory
+/// can still afford it.
+const HELD_BYTES_MAX: usize = 32 << 20;
+
 /// A node of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotNode {
@@ -33,6 +38,13 @@ pub struct SnapshotNode {
     pub owner: Owner,
     /// The number in the name of the next sequential child.
     pub next_sequence: i64,
+}
+
+impl SnapshotNode {
+    /// Counts the struct twice, because a vector can be half empty.
+    fn memory_bytes(&self) -> usize {
+        2 * size_of::<Self>() + self.path.len() + self.data.as_ref().map_or(0, Bytes::len)
+    }
 }
 
 impl From<SnapshotNode> for RestoreNode {
@@ -62,7 +74,7 @@ pub enum Pass {
 /// Visits the node at a path, its ancestors and its descendants: each once, and parents first.
 ///
 /// It holds one frame, the sessions, the access control lists, and about 60 bytes plus the name for each node that has
-/// had children. It keeps no data.
+/// had children. It also holds up to 32 MiB of nodes that the snapshot has before their parents.
 pub struct NodeReader {
     frames: FrameReader,
     outline: Outline,
@@ -71,14 +83,31 @@ pub struct NodeReader {
 
 #[derive(Default)]
 struct PassState {
-    /// The number of earlier passes that visited nodes. `None` while the outline is incomplete.
+    /// The first round that this pass visits. `None` while the outline is incomplete.
     round: Option<u32>,
     /// The number of the last node.
     last: Option<u32>,
     lists: BTreeMap<u32, Arc<AccessList>>,
     /// The children that were counted in this pass, by the number of their parent.
     children: BTreeMap<u32, u32>,
-    has_later_nodes: bool,
+    /// The nodes of later rounds, by their round. They are visited after the last node of the snapshot.
+    held: BTreeMap<u32, Vec<SnapshotNode>>,
+    held_bytes: usize,
+    /// The first round that is left to the next pass.
+    postponed: Option<u32>,
+}
+
+impl PassState {
+    fn hold(&mut self, round: u32, node: SnapshotNode) {
+        self.held_bytes += node.memory_bytes();
+        self.held.entry(round).or_default().push(node);
+        while self.held_bytes > HELD_BYTES_MAX
+            && let Some((latest, nodes)) = self.held.pop_last()
+        {
+            self.held_bytes -= nodes.iter().map(SnapshotNode::memory_bytes).sum::<usize>();
+            self.postponed = Some(latest);
+        }
+    }
 }
 
 impl NodeReader {
@@ -86,6 +115,13 @@ impl NodeReader {
         let wanted = path.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect();
         let outline = Outline { wanted, ..Outline::default() };
         Self { frames: FrameReader::new(), outline, pass: PassState::default() }
+    }
+
+    /// Like [`Self::new`], but a node may be visited before its parent. The second pass visits all nodes, and holds none.
+    pub fn in_any_order(path: &str) -> Self {
+        let mut reader = Self::new(path);
+        reader.outline.is_any_order = true;
+        reader
     }
 
     /// Reads the next bytes of the snapshot. The first pass visits nothing.
@@ -104,11 +140,12 @@ impl NodeReader {
         let frames = mem::replace(&mut self.frames, FrameReader::new());
         frames.end()?;
         let ended = mem::take(&mut self.pass);
-        if let Some(round) = ended.round {
-            self.pass.round = Some(round + 1);
-            return Ok(if ended.has_later_nodes { Pass::Again } else { Pass::Done });
+        if ended.round.is_some() {
+            self.pass.round = ended.postponed;
+            return Ok(if ended.postponed.is_some() { Pass::Again } else { Pass::Done });
         }
         let outline = &mut self.outline;
+        outline.last = ended.last;
         let was_first = mem::replace(&mut outline.children, ended.children).is_empty();
         if outline.children.keys().all(|parent| outline.branch(*parent).is_some()) {
             self.pass.round = Some(0);
@@ -126,6 +163,10 @@ impl NodeReader {
 struct Outline {
     /// The names in the wanted path.
     wanted: Vec<String>,
+    /// Whether all nodes are in the first round.
+    is_any_order: bool,
+    /// The number of the last node of the snapshot.
+    last: Option<u32>,
     /// In ascending order of their numbers, so the root is the first.
     branches: Vec<Branch>,
     names: String,
@@ -188,7 +229,8 @@ impl Outline {
         let Some(parent) = parent else { return Some(Visit::default()) };
         let Visit { depth, round } = self.branch(parent)?.visit?;
         let is_wanted = self.wanted.get(depth as usize).is_none_or(|wanted| wanted == name);
-        is_wanted.then_some(Visit { depth: depth + 1, round: round + u32::from(index < parent) })
+        let is_early = index < parent && !self.is_any_order;
+        is_wanted.then_some(Visit { depth: depth + 1, round: round + u32::from(is_early) })
     }
 
     /// The path of a visited node. Its ancestors were reached from the root, so they form no cycle.
@@ -224,12 +266,12 @@ impl NodeSink for Sink<'_> {
             }
             return Ok(());
         };
-        let Some(visit) = self.outline.visit(record.index, record.parent, name) else { return Ok(()) };
-        self.pass.has_later_nodes |= visit.round > round;
-        if visit.round == round {
+        let rounds = round..self.pass.postponed.unwrap_or(u32::MAX);
+        let visit = self.outline.visit(record.index, record.parent, name);
+        if let Some(visit) = visit.filter(|visit| rounds.contains(&visit.round)) {
             let num_children = self.outline.children.get(&record.index).copied().unwrap_or(0);
             let extra = Extra { num_children, ..record.extra() };
-            (self.visit)(SnapshotNode {
+            let node = SnapshotNode {
                 path: self.outline.path(record.parent, name),
                 // A slice would keep its whole frame in memory.
                 data: record.data.map(Bytes::copy_from_slice),
@@ -237,7 +279,11 @@ impl NodeSink for Sink<'_> {
                 stat: stat_of(&record.stamps, &extra, record.data.map_or(0, <[u8]>::len)),
                 owner,
                 next_sequence: record.cversion,
-            });
+            };
+            if visit.round == round { (self.visit)(node) } else { self.pass.hold(visit.round, node) }
+        }
+        if self.pass.last == self.outline.last {
+            mem::take(&mut self.pass.held).into_values().flatten().for_each(&mut *self.visit);
         }
         Ok(())
     }

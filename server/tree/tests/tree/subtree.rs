@@ -16,7 +16,11 @@ use crate::snapshot::{filled, whole};
 
 /// The visited nodes and the number of passes. `None` if the path is missing.
 fn read(state: &mut State, path: &str) -> Option<(Vec<SnapshotNode>, usize)> {
-    let (content, mut reader, mut nodes, mut passes) = (whole(state), NodeReader::new(path), Vec::new(), 1);
+    read_with(NodeReader::new(path), state)
+}
+
+fn read_with(mut reader: NodeReader, state: &mut State) -> Option<(Vec<SnapshotNode>, usize)> {
+    let (content, mut nodes, mut passes) = (whole(state), Vec::new(), 1);
     loop {
         content
             .chunks(97)
@@ -110,8 +114,34 @@ proptest! {
     }
 }
 
+/// Returns a tree with a chain of nodes below `/a`, which the snapshot has in reverse, and the paths down to its end.
+fn reversed_chain(levels: usize, data_bytes: usize) -> (State, Vec<String>) {
+    let (mut live, mut paths) = (serving_at(1), vec!["/".to_owned()]);
+    (0..levels).for_each(|number| drop(create(&mut live, &format!("/gap{number}"), 0)));
+    (0..levels).for_each(|number| delete(&mut live, &format!("/gap{number}")));
+    for path in (1..=levels).map(|depth| "/a".repeat(depth)) {
+        create(&mut live, &path, 0);
+        let data = Some(vec![0; data_bytes].into());
+        write(&mut live, WriteOp::SetData { path: path.as_str().into(), data, version: -1 });
+        paths.push(path);
+    }
+    (live.state, paths)
+}
+
 #[test]
-fn early_children_and_uncounted_children_need_another_pass() {
+fn the_passes_grow_with_the_bytes_of_a_subtree_and_not_with_its_levels() {
+    for (levels, data_bytes, expected_passes) in [(15, 0, 2), (150, 0, 2), (4, 1 << 20, 2), (40, 1 << 20, 3)]
+    {
+        let (mut state, expected) = reversed_chain(levels, data_bytes);
+        let (nodes, passes) = read(&mut state, "/a").expect("it exists");
+        assert!(nodes.iter().map(|node| &node.path).eq(&expected), "{levels} levels");
+        let (unordered, fewest) = read_with(NodeReader::in_any_order("/a"), &mut state).expect("it exists");
+        assert_eq!((passes, fewest, unordered.len()), (expected_passes, 2, nodes.len()), "{levels} levels");
+    }
+}
+
+#[test]
+fn early_children_come_last_and_uncounted_children_need_another_pass() {
     let mut live = serving_at(1);
     for path in ["/gap", "/a", "/ab"] {
         create(&mut live, path, 0);
@@ -123,7 +153,7 @@ fn early_children_and_uncounted_children_need_another_pass() {
         let (nodes, passes) = read(state, path)?;
         Some((nodes.into_iter().map(|node| node.path).collect::<Vec<_>>().join(" "), passes))
     };
-    assert_eq!(paths(&mut live.state, "/a"), Some(("/ /a /a/late /a/early".into(), 3)));
+    assert_eq!(paths(&mut live.state, "/a"), Some(("/ /a /a/late /a/early".into(), 2)));
     assert_eq!(paths(&mut live.state, "/a/late"), Some(("/ /a /a/late".into(), 2)));
     assert_eq!(paths(&mut live.state, "/ab/late"), None);
     let mut import = StateBuilder::default();
