@@ -53,3 +53,11 @@ fn verify_reports_the_size_of_the_volume_and_loading_checks_the_digest() {
     fs::write(&file, changed.finish().unwrap()).unwrap();
     zkd(&["verify", "--load", text(&file)]).failed("Corrupt", "digest");
 }
+
+#[test]
+fn a_directory_in_place_of_an_archive_is_refused_with_advice() {
+    let temp = TempDir::new().unwrap();
+    let data = temp.path().join("data");
+    zkd(&["verify", text(temp.path())]).failed("IoFailed", "name one archive");
+    zkd(&["restore", text(temp.path()), "--data-dir", text(&data)]).failed("IoFailed", "name one archive");
+}

@@ -62,6 +62,10 @@ impl Input {
 
     fn open(&self, location: &Location, access: &Access) -> Outcome<Box<dyn Read + Send>> {
         match location {
+            Location::File(path) if path.is_dir() => Err(Failure::new(
+                Reason::IoFailed,
+                format!("{location} is a directory: name one archive in it. zkd list {location} shows them"),
+            )),
             Location::File(path) => Ok(Box::new(self.volume.open_file(path)?)),
             Location::Url(_) => Ok(location.open(access)?),
         }
