@@ -23,6 +23,7 @@ use zke_storage::{Done, Entry, LogDriver, LogReader, StorageError, Vote};
 use crate::raft::placeholders::Placeholders;
 use crate::raft::sole_member::{self, SoleMember};
 use crate::runtime::flushes::Flushes;
+use crate::runtime::worker::Worker;
 use crate::types::stored::{from_raft, to_entry, to_raft, to_raft_entry};
 use crate::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 
@@ -95,7 +96,8 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
     }
 
     async fn get_log_reader(&mut self) -> LogView<L> {
-        LogView { reader: self.driver.reader(), placeholders: self.placeholders.clone() }
+        let worker = if L::IS_INLINE { Worker::Inline } else { Worker::pool() };
+        LogView { worker, reader: self.driver.reader(), placeholders: self.placeholders.clone() }
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
@@ -157,18 +159,19 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogStorage<TypeConfig<R>> for LogStore<L
 /// Reads the log while it is written.
 pub struct LogView<L: LogDriver> {
     reader: LogReader<L::Disk>,
+    /// Reads the disk. It reuses its threads, because a start makes several reads for each term in the log.
+    worker: Worker,
     placeholders: Arc<Placeholders>,
 }
 
 impl<L: LogDriver> LogView<L> {
     /// Reads entries, on another thread if they are not in memory.
-    async fn read<R: AsyncRuntime>(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<RaftEntry>> {
+    async fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<RaftEntry>> {
         let entries = match self.reader.cached_entries(range.clone(), bytes_max) {
             Some(entries) => entries,
             None => {
                 let reader = self.reader.clone();
-                let read = move || reader.entries(range, bytes_max).map_err(io::Error::other);
-                if L::IS_INLINE { read()? } else { R::spawn_blocking(read).await?? }
+                self.worker.run(move || reader.entries(range, bytes_max)).await?.map_err(io::Error::other)?
             }
         };
         entries.into_iter().map(to_raft_entry).collect()
@@ -180,12 +183,12 @@ impl<R: AsyncRuntime, L: LogDriver> RaftLogReader<TypeConfig<R>> for LogView<L> 
         &mut self,
         range: RB,
     ) -> io::Result<Vec<RaftEntry>> {
-        self.read::<R>(indexes(range), usize::MAX).await
+        self.read(indexes(range), usize::MAX).await
     }
 
     /// Reads as many entries from `start` on as fit into a replication request.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
-        self.read::<R>(start..end, REPLICATION_BYTES_MAX).await
+        self.read(start..end, REPLICATION_BYTES_MAX).await
     }
 
     /// Returns [`Placeholders`] for the entries to apply.
