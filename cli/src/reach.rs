@@ -14,9 +14,9 @@ pub mod unmanaged;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, fs};
 
 use anyhow::Result;
 use clap::Args;
@@ -85,7 +85,7 @@ impl ConnectOptions {
     /// Puts the `dataDir` of each `--config` at the start of `data_dirs`. Call it once, before the options are used.
     pub fn read_configs(&mut self) -> Result<()> {
         for (number, file) in self.configs.iter().enumerate() {
-            let text = fs::read(file)
+            let text = zke_net::bounded::read_settings(file)
                 .and_then(|bytes| decode(&bytes, NotUtf8::Latin1))
                 .map_err(|error| Exit::Usage.because(format!("cannot read {}: {error}", file.display())))?;
             let variables = env::vars_os()
@@ -261,7 +261,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("zoo.cfg");
         let data_dirs = |bytes: &[u8]| {
-            fs::write(&file, bytes).unwrap();
+            std::fs::write(&file, bytes).unwrap();
             let command = ConnectOptions::augment_args(clap::Command::new("zke"));
             let matches = command.get_matches_from(["zke", "--config", file.to_str().unwrap()]);
             let mut options = ConnectOptions::from_arg_matches(&matches).unwrap();

@@ -1,9 +1,9 @@
 //! The credentials and the TLS settings for the client port. A Secret is read only for `--super` and `--zk-user`.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{env, fs};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -13,6 +13,7 @@ use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
 use zke_api::{USER_LABEL, ZkUser};
+use zke_net::bounded;
 use zke_net::file_name::shown;
 use zke_net::pem::{self, PemError};
 
@@ -211,7 +212,7 @@ impl PemFile {
 }
 
 fn read(file: &Path) -> Result<PemFile> {
-    let bytes = fs::read(file).with_context(|| format!("cannot read {}", shown(file)))?;
+    let bytes = bounded::read_settings(file).with_context(|| format!("cannot read {}", shown(file)))?;
     Ok(PemFile { name: file.display().to_string(), bytes })
 }
 

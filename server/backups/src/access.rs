@@ -1,8 +1,8 @@
 //! The settings and secrets with which backups are read and written.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use clap::Args;
 
@@ -73,7 +73,8 @@ impl StoreArgs {
     /// Reads both files and the environment.
     pub fn load(&self) -> Result<Access, Error> {
         let read = |path: &Path| {
-            fs::read(path).map_err(|error| Error::io(format_args!("read {}", path.display()), &error))
+            zke_net::bounded::read_settings(path)
+                .map_err(|error| Error::io(format_args!("read {}", path.display()), &error))
         };
         let parse = |path: &Path| Keys::parse(&read(path)?);
         let variables = env::vars_os()

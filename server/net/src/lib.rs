@@ -1,10 +1,11 @@
 //! The network code that the server, the operator and the command line share: accepting and opening connections,
-//! mutual TLS, DIGEST-MD5, and the limits on anonymous callers. It depends on no other crate of this workspace.
+//! mutual TLS, DIGEST-MD5, and the limits on anonymous callers and on files. It depends on no other crate of this workspace.
 //!
 //! Every port has a [`listener`] and its own [`slots`]. [`http`] and [`incoming`] build the ports for HTTP and gRPC on
 //! them.
 
 pub mod accepted;
+pub mod bounded;
 pub mod causes;
 pub mod certificate;
 pub mod dial;

@@ -99,7 +99,8 @@ async fn open_tls(
 ) -> Outcome<AdminClient<Channel>> {
     let read = |name: &str| {
         let path = tls_dir.join(name);
-        std::fs::read(&path).map_err(|error| Failure::io(format_args!("read {}", path.display()), &error))
+        zke_net::bounded::read_settings(&path)
+            .map_err(|error| Failure::io(format_args!("read {}", path.display()), &error))
     };
     let identity = ClientIdentity::load(&read("ca.crt")?, &read("tls.crt")?, &read("tls.key")?);
     let identity = identity.map_err(|error| Failure::new(Reason::IoFailed, chain(&error)))?;
