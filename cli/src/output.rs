@@ -3,10 +3,10 @@
 //! Colour and progress bars appear only on a terminal. Control characters from servers and clients never reach one.
 
 use std::collections::BTreeSet;
-use std::env;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, BufWriter, IsTerminal as _, StdoutLock, Write};
 use std::sync::Mutex;
 use std::time::Duration;
+use std::{env, fmt};
 
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
@@ -21,6 +21,9 @@ pub const GOOD: Style = AnsiColor::Green.on_default();
 pub const DOUBTFUL: Style = AnsiColor::Yellow.on_default();
 pub const BAD: Style = AnsiColor::Red.on_default();
 
+/// A column is at most this much wider than twice its average cell: half a line of a terminal.
+const COLUMN_SLACK: usize = 40;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     Text,
@@ -34,39 +37,59 @@ pub enum Format {
 pub struct OutputClosed;
 
 impl Format {
-    /// Prints the result of a command.
+    /// Prints the result of a command. JSON and YAML are printed while they are serialized.
     pub fn print(self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
-        write(self.render(value, text)?.as_bytes())
+        to_stdout(|out| self.write(out, value, text))
     }
 
     /// Prints one of many results: a line of JSON, or a document of YAML.
     pub fn print_next(self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
-        let text = match self {
-            Self::Text => text(),
-            Self::Json => printable_json(&serde_json::to_string(value)?),
-            Self::Yaml => format!("---\n{}", self.render(value, text)?),
-        };
-        write(text.as_bytes())
+        to_stdout(|out| match self {
+            Self::Text => self.write(out, value, text),
+            Self::Json => {
+                serde_json::to_writer(PrintableJson(out), value)?;
+                writeln!(out)
+            }
+            Self::Yaml => writeln!(out, "---").and_then(|()| self.write(out, value, text)),
+        })
     }
 
     pub fn render(self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<String> {
-        Ok(match self {
-            Self::Text => text(),
-            Self::Json => printable_json(&serde_json::to_string_pretty(value)?),
-            Self::Yaml => match serde_saphyr::to_string(value)? {
-                // The library leaves some control characters unescaped. JSON is valid YAML.
-                yaml if yaml.contains(|it: char| !it.is_ascii() && is_control(it)) => {
-                    Self::Json.render(value, text)?
-                }
-                yaml => yaml,
-            },
-        })
+        let mut bytes = Vec::new();
+        self.write(&mut bytes, value, text)?;
+        Ok(String::from_utf8(bytes)?)
+    }
+
+    fn write(
+        self,
+        out: &mut impl Write,
+        value: &impl Serialize,
+        text: impl FnOnce() -> String,
+    ) -> io::Result<()> {
+        match self {
+            Self::Text => out.write_all(text().as_bytes()),
+            // The library leaves some control characters unescaped. JSON is valid YAML.
+            Self::Yaml if serde_saphyr::to_fmt_writer(&mut RefuseControls, value).is_ok() => {
+                serde_saphyr::to_io_writer(out, value).map_err(|error| match error {
+                    serde_saphyr::SerializeError::IO { error } => error,
+                    error => io::Error::other(error),
+                })
+            }
+            Self::Json | Self::Yaml => {
+                serde_json::to_writer_pretty(PrintableJson(out), value)?;
+                writeln!(out)
+            }
+        }
     }
 }
 
 pub fn write(bytes: &[u8]) -> Result<()> {
-    let mut out = io::stdout().lock();
-    match out.write_all(bytes).and_then(|()| out.flush()) {
+    to_stdout(|out| out.write_all(bytes))
+}
+
+fn to_stdout(write: impl FnOnce(&mut BufWriter<StdoutLock<'_>>) -> io::Result<()>) -> Result<()> {
+    let mut out = BufWriter::new(io::stdout().lock());
+    match write(&mut out).and_then(|()| out.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(OutputClosed.into()),
         written => written.context("cannot write the result"),
     }
@@ -108,16 +131,33 @@ pub fn printable(text: &str, except: &str) -> String {
     safe
 }
 
-/// Escapes the control characters that JSON allows in strings, and ends the line.
-fn printable_json(json: &str) -> String {
-    let mut safe = String::with_capacity(json.len() + 1);
-    for character in json.chars() {
-        match character {
-            '\u{7f}'.. if is_control(character) => safe += &format!("\\u{:04x}", u32::from(character)),
-            _ => safe.push(character),
+/// A writer that escapes the control characters that JSON allows in strings. Each write must have whole characters.
+struct PrintableJson<'a, W>(&'a mut W);
+
+impl<W: Write> Write for PrintableJson<'_, W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut rest = str::from_utf8(bytes).map_err(io::Error::other)?;
+        while let Some((at, control)) =
+            rest.char_indices().find(|(_, one)| *one >= '\u{7f}' && is_control(*one))
+        {
+            write!(self.0, "{}\\u{:04x}", &rest[..at], u32::from(control))?;
+            rest = &rest[at + control.len_utf8()..];
         }
+        self.0.write_all(rest.as_bytes()).map(|()| bytes.len())
     }
-    safe + "\n"
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// A writer that discards text, and fails at a control character that is not ASCII.
+struct RefuseControls;
+
+impl fmt::Write for RefuseControls {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        if text.contains(|one: char| !one.is_ascii() && is_control(one)) { Err(fmt::Error) } else { Ok(()) }
+    }
 }
 
 /// Includes Unicode's bidirectional embeddings, overrides and isolates, with which one name can look like another.
@@ -125,7 +165,8 @@ fn is_control(character: char) -> bool {
     character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns aligned columns. A column without any value is left out.
+/// Returns aligned columns. A column without any value is left out. A cell that is far wider than the others shifts
+/// only the rest of its own row, so the padding grows with the text, and not with the rows times the widest cell.
 pub fn table<const N: usize>(
     head: [&str; N],
     rows: impl IntoIterator<Item = (Style, [String; N])>,
@@ -138,12 +179,16 @@ pub fn table<const N: usize>(
     let columns: Vec<_> =
         (0..N).filter(|column| rows.iter().any(|(_, row)| !row[*column].is_empty())).collect();
     rows.insert(0, (BOLD, head.map(str::to_owned)));
-    let width = |column: usize| rows.iter().map(|(_, row)| row[column].width()).max().unwrap_or(0);
+    let width = |column: usize| {
+        let widths = rows.iter().map(|(_, row)| row[column].width());
+        let width_max = 2 * widths.clone().sum::<usize>() / rows.len() + COLUMN_SLACK;
+        widths.filter(|width| *width <= width_max).max().unwrap_or(0)
+    };
     let widths: [usize; N] = std::array::from_fn(width);
     let line = |(style, row): &(Style, [String; N])| {
         let cell = |&column: &usize| {
             let text = if row[column].is_empty() { "-" } else { &row[column] };
-            text.to_owned() + &" ".repeat(widths[column] + 2 - text.width())
+            text.to_owned() + &" ".repeat(widths[column].saturating_sub(text.width()) + 2)
         };
         paint(*style, columns.iter().map(cell).collect::<String>().trim_end_matches(' ')) + "\n"
     };
@@ -219,6 +264,15 @@ mod tests {
     fn wide_and_escaped_names_do_not_shift_a_column() {
         let rows = [["名前", "1"], ["a\n", "2"]].map(|row| (PLAIN, row.map(str::to_owned)));
         assert_eq!(table(["A", "B"], rows), "A     B\n名前  1\na\\n   2\n");
+    }
+
+    #[test]
+    fn one_long_cell_does_not_pad_the_other_rows() {
+        for length in [1_000, 10_000] {
+            let names = (0..100).map(|_| "a".to_owned()).chain(["x".repeat(length)]);
+            let text = table(["A", "B"], names.map(|name| (PLAIN, [name, "1".to_owned()])));
+            assert_eq!(text.len(), 101 * "a  1\n".len() + length + "  1\n".len());
+        }
     }
 
     #[test]
