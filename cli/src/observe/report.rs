@@ -20,10 +20,10 @@ use zke_api::{ZkBackup, ZkBackupSchedule, ZkRecovery, ZkRestore};
 
 use super::status;
 use crate::common_args::EnsembleName;
-use crate::exit::sentence;
+use crate::exit::{Exit, sentence};
 use crate::output::{self, Format, counted};
 use crate::reach::cluster::Managed;
-use crate::reach::member::{Member, Route};
+use crate::reach::member::{Member, Route, whitelist_advice};
 use crate::reach::{Deployment, Target};
 
 #[derive(Args)]
@@ -119,8 +119,8 @@ impl Bundle {
             member.summary().await.and_then(|summary| Format::Yaml.render(&summary, String::new)),
         );
         let Route::Pod(cluster, _) = &member.route else {
-            add("mntr.txt", member.send_word("mntr").await.map(|text| redact::metrics(&text)));
-            return add("conf.txt", member.send_word("conf").await);
+            add("mntr.txt", answer_to(member, "mntr").await.map(|text| redact::metrics(&text)));
+            return add("conf.txt", answer_to(member, "conf").await);
         };
         add("metrics.txt", member.fetch(cluster, "/metrics").await.map(|text| redact::metrics(&text)));
         add("log.txt", cluster.log(&member.name, LogParams::default()).await.map(|text| redact::log(&text)));
@@ -143,4 +143,12 @@ impl Bundle {
         }
         Ok(archive.into_inner()?.finish()?.sync_all()?)
     }
+}
+
+/// Sends a four-letter word for which neither a login nor the admin socket is a substitute.
+async fn answer_to(member: &Member, word: &str) -> Result<String> {
+    member.send_word(word).await.map_err(|error| match Exit::of(&error) {
+        Exit::Denied => Exit::Denied.because(whitelist_advice(word)),
+        _ => error,
+    })
 }

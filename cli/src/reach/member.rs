@@ -97,7 +97,8 @@ impl Member {
             within(self.request_timeout, async { exchange(self.dial(tls).await?, word).await }).await?;
         match answer.trim_end().strip_suffix(" is not executed because it is not in the whitelist.") {
             Some(word) => Err(Exit::Denied.because(format!(
-                "add {word} to 4lw.commands.whitelist in its zoo.cfg if every client may see the answer, log in as the super user, or for a zkd run this command on its machine, with its --data-dir"
+                "{}, log in as the super user, or for a zkd run this command on its machine, with its --data-dir",
+                whitelist_advice(word)
             ))),
             None => Ok(answer),
         }
@@ -198,6 +199,10 @@ impl Member {
 /// Whether the member answers the queries of `zke`. Otherwise only ZooKeeper's four-letter words are available.
 pub fn has_insight(summary: &Summary) -> bool {
     summary.close_ticket != 0
+}
+
+pub fn whitelist_advice(word: &str) -> String {
+    format!("add {word} to 4lw.commands.whitelist in its zoo.cfg if every client may see the answer")
 }
 
 pub fn needs_socket(member: &str) -> Error {

@@ -127,7 +127,13 @@ impl Session {
     pub async fn expect(&mut self, what: &str, request: Request) -> Result<Response> {
         let mut answers = Vec::new();
         self.exchange(&[request], &mut answers).await.with_context(|| format!("cannot {what}"))?;
-        answers.pop().context("the server sent no answer")?.map_err(|code| refused(what, code))
+        answers.pop().context("the server sent no answer")?.map_err(|code| match code {
+            ErrorCode::SessionClosedRequireSaslAuth if self.is_logged_in => Exit::Denied.because(format!(
+                "cannot {what}: the server requires a valid login, and does not accept yours: check that the server \
+                 knows this user, and whether it needs --sasl; zke --help lists the other logins ({code:?})"
+            )),
+            _ => refused(what, code),
+        })
     }
 
     /// Fails if `request` is too long for the server. Servers do not report their limit, and close the connection at a

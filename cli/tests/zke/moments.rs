@@ -136,6 +136,8 @@ fn a_deletion_is_found_in_the_history_and_undone() -> Result<()> {
         "cp -r b c && for file in c/*/second.zks.age; do printf rot 1<>$file; done; zke get /app/text --backup c --at latest",
         &["beginning with the earlier backup", "newer"],
     )?;
+    let keyless = "unset ZKE_BACKUP_KEY_FILE; command zke restore b --latest --data-dir alone";
+    ensure!(!shell.expect(keyless, &["--backup-key-file", "[exit 4]"])?.contains("--until"));
     shell.expect("cp -r b d && for file in d/zke-log/*/*.age; do echo >> $file; done", &[])?;
     for command in [
         "zkd verify d/*/second.zks.age --replay",

@@ -179,3 +179,15 @@ fn an_import_does_not_overwrite_an_ephemeral_node() -> Result<()> {
     shell.write("lock.yaml", "root: /lock\nnodes: [{path: /lock, data: new}]")?;
     shell.expect("zke import lock.yaml --overwrite", &["/lock is an ephemeral node", "[exit "]).map(drop)
 }
+
+#[test]
+fn no_message_advises_an_option_that_was_given() -> Result<()> {
+    let shell = Shell::new("", "--data-dir data")?;
+    let settings = "4lw.commands.whitelist=ruok\nsessionRequireClientSASLAuth=true";
+    let mut server = Server::alone(with_sasl(zkd()?, &shell)?, &shell.folder.path().join("data"), settings)?;
+    server.start()?;
+    ensure!(!shell.expect("zke report", &["add mntr to 4lw.commands.whitelist"])?.contains("--data-dir"));
+    shell.expect("zke ls", &["add --user", "[exit 4]"])?;
+    ensure!(!shell.expect("zke ls --user bob:größe", &["--sasl", "[exit 4]"])?.contains("--user"));
+    Ok(())
+}

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use zke_api::{LOST_WRITES_ANNOTATION, RESTORE_LABEL, ZkBackup};
 use zke_backups::{Listed, Moment, is_archive};
+use zke_report::Reason;
 
 use super::{End, Restore};
 use crate::backups::address::Address;
@@ -117,8 +118,11 @@ fn expect_older(backup: &ZkBackup, destination: &Address, end_ms: i64) -> Result
 
 /// Adds the way on to the failure of a replay to the end of the log.
 pub fn with_advice(error: &Error) -> Error {
+    // The backup needs the same key as the log.
+    let lacks_key =
+        error.downcast_ref::<zke_backups::Error>().is_some_and(|error| error.kind == Reason::WrongKey);
     match Exit::of(error) {
-        code @ (Exit::Interrupted | Exit::Usage) => code.because(sentence(error)),
+        code if lacks_key || matches!(code, Exit::Interrupted | Exit::Usage) => code.because(sentence(error)),
         code => code.because(format!(
             "{}. If only the log is affected, --until backup restores the latest backup without it",
             sentence(error)
