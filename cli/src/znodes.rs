@@ -11,6 +11,7 @@ mod count;
 mod create;
 mod diff;
 mod document;
+mod export;
 mod history;
 mod quota;
 mod read;
@@ -23,10 +24,11 @@ mod walk;
 mod watch;
 mod write;
 
-use std::io::{self, Read as _};
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use clap::Subcommand;
 
 use crate::output::Format;
@@ -35,6 +37,8 @@ use crate::reach::{ConnectOptions, Target};
 
 /// The subtree that the servers maintain.
 const SYSTEM: &str = "/zookeeper";
+/// The most data that is read for one znode. No zkd accepts more than 16 MiB, but ZooKeeper can be configured to.
+const DATA_MIB_MAX: usize = 64;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -67,7 +71,7 @@ pub enum Command {
     /// Print a subtree as JSON, or as YAML with -o yaml, without ephemeral nodes
     ///
     /// The znodes are read one after the other. For a consistent copy of an ensemble that is in use, run zke backup.
-    Export(transfer::Export),
+    Export(export::Export),
     /// Create the znodes of a file that zke export has written
     Import(transfer::Import),
     /// Show or replace the ACLs of znodes
@@ -131,14 +135,9 @@ fn below<'a>(root: &str, path: &'a str) -> Option<&'a str> {
     (rest.is_empty() || rest.starts_with('/')).then_some(rest)
 }
 
-/// Reads a file, or standard input for `-`.
-fn input(file: &Path) -> Result<Vec<u8>> {
-    if file != Path::new("-") {
-        return std::fs::read(file).with_context(|| format!("cannot read {}", file.display()));
-    }
-    let mut bytes = Vec::new();
-    io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
-    Ok(bytes)
+/// Opens a file, or standard input for `-`.
+fn input(file: &Path) -> io::Result<Box<dyn Read>> {
+    Ok(if file == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(file)?) })
 }
 
 /// Returns the error for an answer of the wrong kind. This cannot happen: the request determines how it is decoded.

@@ -5,6 +5,7 @@ mod clients;
 mod cluster;
 mod credential_plugin;
 mod encryption;
+mod growth;
 mod jobs;
 mod moments;
 mod on_call;

@@ -2,6 +2,7 @@
 //!
 //! It never repeats a request: after a lost connection, it is unknown whether a write took effect.
 
+use std::iter;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
@@ -19,6 +20,8 @@ use crate::exit::Exit;
 
 /// The maximum number of requests that are sent together.
 pub const BATCH: usize = 256;
+/// The data after which a batch is full. A batch is in memory twice: as its znodes, and as the bytes of the connection.
+pub const BATCH_BYTES: usize = 2 << 20;
 /// The maximum number of pending requests: a batch, and the pings of some hours during its answers.
 const PENDING_MAX: usize = BATCH + 2_000;
 /// A request of this length needs no check. With a lower `jute.maxbuffer`, hardly any client works.
@@ -260,6 +263,24 @@ impl Session {
             Err(error) => Err(lost(error, self.is_granted)),
         }
     }
+}
+
+/// Divides `items` into batches of at most [`BATCH`]. A batch ends with the item whose `bytes` fill it.
+pub fn batches<T>(
+    mut items: impl Iterator<Item = T>,
+    bytes: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = Vec<T>> {
+    iter::from_fn(move || {
+        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+        while batch.len() < BATCH
+            && batch_bytes < BATCH_BYTES
+            && let Some(item) = items.next()
+        {
+            batch_bytes += bytes(&item);
+            batch.push(item);
+        }
+        (!batch.is_empty()).then_some(batch)
+    })
 }
 
 /// Returns the length that a server compares with its `jute.maxbuffer`.

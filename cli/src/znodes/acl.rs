@@ -11,9 +11,9 @@ use zke_wire::{Acl, ErrorCode, Request, Response, perms};
 use super::changes::trial::UNREACHED_VERSION;
 use super::changes::{Action, Change, Run};
 use super::document::{acl_text, parse_acl};
-use super::walk::{expect_visible, walk, warn_of_hidden};
+use super::walk::{Walk, expect_visible, walk, warn_of_hidden};
 use super::write::{ANY_VERSION, exists};
-use super::{SYSTEM, below, in_session, path, path_to_change, wrong_answer};
+use super::{SYSTEM, in_session, path, path_to_change, wrong_answer};
 use crate::exit::Exit;
 use crate::output::{self, Format, PLAIN, counted, table};
 use crate::reach::Target;
@@ -140,8 +140,9 @@ impl Set {
         }
         let paths = if self.recursive { self.subtree(session).await? } else { vec![path] };
         // Children come first, so that an interrupted command can still list those that remain.
-        let changes = paths.iter().rev().map(|path| Change { path, action: Action::SetAcl(&acl) });
-        Run::dry_if(self.dry_run).make(target, session, changes.collect()).await?;
+        let changes =
+            paths.iter().rev().map(|path| Change { path: path.clone(), action: Action::SetAcl(acl.clone()) });
+        Run::dry_if(self.dry_run).make(target, session, changes, &|_| None).await?;
         Ok(paths.len())
     }
 
@@ -169,9 +170,8 @@ impl Set {
     }
 
     async fn subtree(&self, session: &mut Session) -> Result<Vec<String>> {
-        let mut found = walk(session, &self.path, usize::MAX).await?;
+        let found = Walk::without_system(&self.path).all(session).await?;
         if self.path == "/" {
-            found.retain(|node| below(SYSTEM, &node.path).is_none());
             output::note(&format!("left out {SYSTEM}"));
         }
         expect_visible(&found).context("nothing was changed")?;

@@ -3,6 +3,7 @@
 //! The entries are stored as they are written, because an export can contain such a name.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -18,11 +19,12 @@ const HASH_BYTES: [usize; 6] = [16, 20, 28, 32, 48, 64];
 const WARNINGS_MAX: usize = 50;
 
 /// Warns once of each mistake, with the first path that has it.
-pub fn warn<'a>(nodes: impl Iterator<Item = (&'a str, &'a [Acl])>) {
-    let mut seen = BTreeSet::new();
+pub fn warn(nodes: impl Iterator<Item = (String, Vec<Acl>)>) {
+    // A mistake is far longer than its entry in the file, so only its hash is kept.
+    let (mut seen, hasher) = (BTreeSet::new(), RandomState::new());
     for (path, acl) in nodes {
         for mistake in acl.iter().flat_map(mistakes) {
-            if seen.insert(mistake.clone()) && seen.len() <= WARNINGS_MAX {
+            if seen.insert(hasher.hash_one(&mistake)) && seen.len() <= WARNINGS_MAX {
                 output::warn(&format!("in the ACL of {path}, {mistake}"));
             }
         }

@@ -9,11 +9,10 @@ use clap::{ArgGroup, Args};
 use serde::Serialize;
 use zke_wire::{Acl, Stat};
 
-use super::document::{Node, acl_text};
-use super::saved::Part;
+use super::document::{Node, acl_text, is_masked, is_shown_as};
+use super::saved::{Part, SavedTree};
 use super::source::Source;
-use super::transfer::{is_masked, is_shown_as};
-use super::walk::{read_each, tree_order, walk};
+use super::walk::{Walk, read_each, tree_order};
 use super::{SYSTEM, below, in_session, path};
 use crate::exit::Exit;
 use crate::output::{self, BAD, DOUBTFUL, Format, GOOD, PLAIN, counted, paint};
@@ -63,12 +62,13 @@ struct Difference {
 impl Diff {
     pub async fn run(&self, target: &Target<'_>, format: Format) -> Result<()> {
         let part = Part { root: &self.path, depth_max: usize::MAX, has_data: true };
-        let tree = self.source.saved(target.place, part).await?.expect("one of the two options is required");
+        let tree = self.source.saved(target.place, &self.path, SavedTree::of(part)).await?;
+        let tree = tree.expect("one of the two options is required");
         let nodes = tree.into_nodes().filter(|node| self.compares(&node.path, Some(node.stat)));
         let saved =
             nodes.map(|node| (node.path, Content { data: node.data, acl: node.acl.to_vec() })).collect();
         let mut differences = in_session(target, async |session| self.compare(session, saved).await).await?;
-        differences.sort_by_cached_key(|one| tree_order(&one.path));
+        differences.sort_unstable_by(|one, other| tree_order(&one.path, &other.path));
         format.print(&differences, || {
             let [missing, added, changed] = [Change::Missing, Change::Added, Change::Changed]
                 .map(|change| differences.iter().filter(|one| one.change == change).count());
@@ -82,19 +82,21 @@ impl Diff {
         session: &mut Session,
         mut saved: BTreeMap<String, Content>,
     ) -> Result<Vec<Difference>> {
-        let mut found = match walk(session, &self.path, usize::MAX).await {
-            Err(error) if Exit::of(&error) == Exit::NotFound && !saved.is_empty() => Vec::new(),
+        let (mut walk, mut differences, mut masked) = (Walk::without_system(&self.path), Vec::new(), 0);
+        while let Some(mut found) = match walk.next(session).await {
+            Err(error) if Exit::of(&error) == Exit::NotFound && !saved.is_empty() => None,
             found => found?,
-        };
-        found.retain(|node| self.compares(&node.path, node.stat));
-        let (mut differences, mut masked) = (Vec::new(), 0);
-        read_each(session, &found, |path, data, acl| {
-            let backup = saved.remove(&path);
-            masked += usize::from(backup.is_some() && acl.iter().any(is_masked));
-            differences.extend(Difference::between(path, backup, Some(Content { data, acl })));
-            Ok(())
-        })
-        .await?;
+        } {
+            found.retain(|node| self.compares(&node.path, node.stat));
+            read_each(session, &found, |path, data, acl| {
+                let backup = saved.remove(&path);
+                masked += usize::from(backup.is_some() && acl.iter().any(is_masked));
+                differences.extend(Difference::between(path, backup, Some(Content { data, acl })));
+                Ok(())
+            })
+            .await?;
+        }
+        drop(walk);
         if masked > 0 {
             output::note(&format!(
                 "warning: the password digests in {} were not compared: this needs the right a",

@@ -10,7 +10,7 @@ use serde_json::json;
 use zke_wire::Request;
 use zke_wire::path::parent;
 
-use self::stored::{Limits, Quota, ROOT, limits_path, read_all, read_limits, stats_path};
+use self::stored::{Limits, Quota, ROOT, limits_path, read_around, read_limits, stats_path};
 use super::changes::trial::first_error;
 use super::write::{ANY_VERSION, create, create_parents, delete, exists, set_data};
 use super::{SYSTEM, below, in_session, path, path_to_change};
@@ -99,7 +99,7 @@ async fn set(session: &mut Session, path: &str, new: Limits) -> Result<Limits> {
                 return Err(Exit::NotFound.because(format!("cannot {what}: the znode does not exist")));
             }
             // A write counts only for the nearest quota, so the usage of the outer one would be wrong.
-            if let Some(other) = read_all(session).await?.keys().find(|other| overlap(path, other)) {
+            if let Some(other) = read_around(session, path).await?.keys().next() {
                 return Err(Exit::Conflict
                     .because(format!("cannot {what}: {other} has a quota, and quotas cannot be nested")));
             }
@@ -116,8 +116,7 @@ async fn set(session: &mut Session, path: &str, new: Limits) -> Result<Limits> {
 }
 
 async fn list(target: &Target<'_>, path: &str, format: Format) -> Result<()> {
-    let mut quotas = in_session(target, read_all).await?;
-    quotas.retain(|root, _| overlap(path, root));
+    let quotas = in_session(target, async |session| read_around(session, path).await).await?;
     if quotas.is_empty() {
         output::note(&format!("there is no quota at, above or below {path}"));
     }

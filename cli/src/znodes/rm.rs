@@ -144,10 +144,9 @@ impl Rm {
                 |age: Duration| begun_ms.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));
             return self.delete_children(target, session, &found, self.older_than.map(until_ms)).await;
         }
-        let left = Run::dry_if(self.dry_run).make(target, session, deletes(found.iter())).await?;
+        let left = Run::dry_if(self.dry_run).make(target, session, deletes(found.iter()), &|_| None).await?;
         let ancestors: BTreeSet<_> = left.iter().filter_map(|path| parent(path)).collect();
-        let deepest =
-            left.iter().rev().filter(|path| !ancestors.contains(*path)).map(|path| (*path).to_owned());
+        let deepest = left.iter().rev().filter(|path| !ancestors.contains(path.as_str())).cloned();
         Ok(Outcome { deleted: found.len() - left.len(), left: deepest.collect(), ..Outcome::default() })
     }
 
@@ -162,7 +161,7 @@ impl Rm {
         let (nodes, spared) = (chosen.iter().copied().flatten(), in_use.len() + unproven.len());
         let unproven_children = unproven.iter().map(|subtree| subtree[0].path.clone()).collect();
         let outcome = Outcome { spared, unproven: unproven.len(), unproven_children, ..Outcome::default() };
-        Run::Dry.make(target, session, deletes(nodes.clone())).await?;
+        Run::Dry.make(target, session, deletes(nodes.clone()), &|_| None).await?;
         if self.dry_run {
             let children = chosen.iter().map(|subtree| subtree[0].path.clone()).collect();
             return Ok(Outcome { deleted: nodes.count(), children, ..outcome });
@@ -194,6 +193,8 @@ impl Rm {
 }
 
 /// Returns the deletes for the nodes of a walk, children first.
-fn deletes<'a>(nodes: impl DoubleEndedIterator<Item = &'a VisitedNode>) -> Vec<Change<'a>> {
-    nodes.rev().map(|node| Change { path: &node.path, action: Action::Delete }).collect()
+fn deletes<'a>(
+    nodes: impl DoubleEndedIterator<Item = &'a VisitedNode> + Clone,
+) -> impl Iterator<Item = Change> + Clone {
+    nodes.rev().map(|node| Change { path: node.path.clone(), action: Action::Delete })
 }

@@ -6,17 +6,15 @@ use std::io::Read as _;
 use anyhow::{Context as _, Result};
 use zke_backups::replay::Tree;
 use zke_backups::{Archive, Moment};
-use zke_tree::{NodeReader, Pass, SnapshotNode};
+use zke_tree::{CorruptSnapshot, NodeReader, Pass, SnapshotNode};
 use zke_wire::path::{name, parent};
 use zke_wire::{ErrorCode, Request, Response};
 
 use super::below;
 use crate::backups::archive::Located;
 use crate::backups::blocking;
-use crate::backups::bucket::BucketOptions;
 use crate::backups::log::ArchivedLog;
 use crate::output;
-use crate::reach::ConnectOptions;
 use crate::reach::session::Answer;
 
 const READ_BYTES: usize = 256 << 10;
@@ -29,94 +27,132 @@ pub struct Part<'a> {
     pub has_data: bool,
 }
 
-#[derive(Default)]
+/// A receiver of the nodes of a subtree and of its ancestors, in no particular order.
+pub trait Collector: Clone + Send + 'static {
+    fn add(&mut self, node: SnapshotNode) -> Result<()>;
+}
+
+#[derive(Clone)]
 pub struct SavedTree {
-    /// The nodes and the names of their children, by path.
-    nodes: HashMap<String, (SnapshotNode, Vec<String>)>,
+    root: String,
+    depth_max: usize,
+    has_data: bool,
+    nodes: HashMap<String, SnapshotNode>,
+    /// The names of the children, by the path of their parent.
+    children: HashMap<String, Vec<String>>,
 }
 
 impl SavedTree {
-    pub async fn load(
-        place: &ConnectOptions,
-        backup: &str,
-        bucket: &BucketOptions,
-        part: Part<'_>,
-    ) -> Result<Self> {
-        let located = Located::find(place, backup, bucket).await?;
-        let _bar = output::progress("reading the backup", None);
-        let (root, Part { depth_max, has_data, .. }) = (part.root.to_owned(), part);
-        blocking(move || Self::read(located, Part { root: &root, depth_max, has_data })).await
-    }
-
-    pub async fn replay(log: ArchivedLog, at: Moment, part: Part<'_>) -> Result<Self> {
-        let (root, Part { depth_max, has_data, .. }) = (part.root.to_owned(), part);
-        log.replay(at, move |whole| Ok(Self::copy(whole, Part { root: &root, depth_max, has_data }))).await?.0
+    /// Returns an empty tree that collects `part`.
+    pub fn of(Part { root, depth_max, has_data }: Part<'_>) -> Self {
+        Self { root: root.to_owned(), depth_max, has_data, nodes: HashMap::new(), children: HashMap::new() }
     }
 
     pub fn answer(&self, request: &Request) -> Answer {
         let find = |path: &String| self.nodes.get(path).ok_or(ErrorCode::NoNode);
         match request {
-            Request::Exists { path, .. } => find(path).map(|(node, _)| Response::Stat(node.stat)),
+            Request::Exists { path, .. } => find(path).map(|node| Response::Stat(node.stat)),
             Request::GetData { path, .. } => {
-                find(path).map(|(node, _)| Response::Data { data: node.data.clone(), stat: node.stat })
+                find(path).map(|node| Response::Data { data: node.data.clone(), stat: node.stat })
             }
             Request::GetAcl { path } => {
-                find(path).map(|(node, _)| Response::Acl { acl: node.acl.to_vec(), stat: node.stat })
+                find(path).map(|node| Response::Acl { acl: node.acl.to_vec(), stat: node.stat })
             }
-            Request::GetChildren { path, with_stat, .. } => find(path).map(|(node, names)| match with_stat {
-                true => Response::Children2 { children: names.clone(), stat: node.stat },
-                false => Response::Children { children: names.clone() },
-            }),
+            Request::GetChildren { path, with_stat, .. } => {
+                let children = self.children.get(path).cloned().unwrap_or_default();
+                find(path).map(|node| match with_stat {
+                    true => Response::Children2 { children, stat: node.stat },
+                    false => Response::Children { children },
+                })
+            }
             _ => Err(ErrorCode::Unimplemented),
         }
     }
 
     /// Returns the nodes in no particular order.
     pub fn into_nodes(self) -> impl Iterator<Item = SnapshotNode> {
-        self.nodes.into_values().map(|(node, _)| node)
+        self.nodes.into_values()
     }
+}
 
-    fn read(Located { location, access, mut sha256 }: Located, part: Part<'_>) -> Result<Self> {
-        let (mut tree, mut reader) = (Self::default(), NodeReader::new(part.root));
+impl Collector for SavedTree {
+    fn add(&mut self, mut node: SnapshotNode) -> Result<()> {
+        if below(&self.root, &node.path).is_some_and(|rest| rest.matches('/').count() <= self.depth_max) {
+            node.data = node.data.filter(|_| self.has_data);
+            if let Some(parent) = parent(&node.path) {
+                self.children.entry(parent.to_owned()).or_default().push(name(&node.path).to_owned());
+            }
+            self.nodes.insert(node.path.clone(), node);
+        }
+        Ok(())
+    }
+}
+
+/// Adds the subtree `root` of a backup to `empty`.
+pub async fn load<C: Collector>(
+    Located { location, access, mut sha256 }: Located,
+    root: &str,
+    empty: C,
+) -> Result<C> {
+    let _bar = output::progress("reading the backup", None);
+    let mut reading = Reading::new(root, empty);
+    blocking(move || {
         loop {
             let mut archive = Archive::open(&location, &access)?;
-            let pass = tree.read_pass(&mut reader, &mut archive, part);
+            let pass = reading.read_pass(&mut archive);
             // All passes must read the same bytes.
             sha256 = Some(archive.finish(sha256.as_deref())?.sha256);
             if pass.with_context(|| format!("cannot read {location}"))? != Pass::Again {
-                return Ok(tree);
+                return reading.collected;
             }
         }
+    })
+    .await
+}
+
+/// Adds the subtree `root` of a past moment to `empty`.
+pub async fn replay<C: Collector>(log: ArchivedLog, at: Moment, root: &str, empty: C) -> Result<C> {
+    let root = root.to_owned();
+    log.replay(at, move |whole| Ok(Reading::new(&root, empty.clone()).copy(whole))).await?.0
+}
+
+struct Reading<C> {
+    reader: NodeReader,
+    /// The collector, or its first error. A damaged archive is reported before that error.
+    collected: Result<C>,
+}
+
+impl<C: Collector> Reading<C> {
+    fn new(root: &str, empty: C) -> Self {
+        Self { reader: NodeReader::in_any_order(root), collected: Ok(empty) }
     }
 
-    fn copy(mut whole: Tree<'_>, part: Part<'_>) -> Result<Self> {
-        let (mut tree, mut reader) = (Self::default(), NodeReader::new(part.root));
+    fn copy(mut self, mut whole: Tree<'_>) -> Result<C> {
         loop {
-            whole.content(|bytes| reader.feed(bytes, &mut |node| tree.add(node, part)))?;
-            if reader.end_pass()? != Pass::Again {
-                return Ok(tree);
+            whole.content(|bytes| self.feed(bytes))?;
+            if self.reader.end_pass()? != Pass::Again {
+                return self.collected;
             }
         }
     }
 
-    fn read_pass(&mut self, reader: &mut NodeReader, archive: &mut Archive, part: Part<'_>) -> Result<Pass> {
+    fn read_pass(&mut self, archive: &mut Archive) -> Result<Pass> {
         let mut chunk = vec![0; READ_BYTES];
         loop {
             match archive.read(&mut chunk)? {
-                0 => return Ok(reader.end_pass()?),
-                length => reader.feed(&chunk[..length], &mut |node| self.add(node, part))?,
+                0 => return Ok(self.reader.end_pass()?),
+                length => self.feed(&chunk[..length])?,
             }
         }
     }
 
-    fn add(&mut self, mut node: SnapshotNode, part: Part<'_>) {
-        if below(part.root, &node.path).is_none_or(|rest| rest.matches('/').count() > part.depth_max) {
-            return;
-        }
-        node.data = node.data.filter(|_| part.has_data);
-        if let Some((_, names)) = parent(&node.path).and_then(|parent| self.nodes.get_mut(parent)) {
-            names.push(name(&node.path).to_owned());
-        }
-        self.nodes.insert(node.path.clone(), (node, Vec::new()));
+    fn feed(&mut self, bytes: &[u8]) -> Result<(), CorruptSnapshot> {
+        self.reader.feed(bytes, &mut |node| {
+            if let Ok(collector) = &mut self.collected
+                && let Err(error) = collector.add(node)
+            {
+                self.collected = Err(error);
+            }
+        })
     }
 }

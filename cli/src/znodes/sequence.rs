@@ -3,16 +3,17 @@
 //! The counter of a parent is the number of children that were ever created. A client cannot set it, so it creates and
 //! deletes a child. Servers do not record whether a name was sequential.
 
+pub mod lost;
+
 use std::collections::BTreeMap;
 
 use anyhow::Result;
 use zke_wire::path::parent;
 use zke_wire::{Request, Response, Stat};
 
-use super::walk::VisitedNode;
+use super::below;
 use super::write::{ANY_VERSION, create, delete};
 use crate::exit::Exit;
-use crate::output::{self, counted};
 use crate::reach::session::{BATCH, Session, request_bytes};
 
 pub const WITHOUT_COUNTERS: &str =
@@ -25,11 +26,9 @@ const LIKELY_TIME: u32 = 1_000_000_000;
 const GAPS_MAX: u32 = 1_000_000;
 /// The length of a multi that raises a counter. It is short, so that it delays other clients little.
 const MULTI_BYTES: usize = 4_096;
-/// The number of parents that are named. A tree of locks can have millions.
-const WARNINGS_MAX: usize = 50;
 
 /// The children of one parent.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Children {
     /// The number of children that the copy creates.
     created: u32,
@@ -38,6 +37,11 @@ struct Children {
 }
 
 impl Children {
+    fn add(&mut self, path: &str, is_created: bool) {
+        self.created += u32::from(is_created);
+        self.end = self.end.max(likely_number(path).map_or(0, |number| number + 1));
+    }
+
     /// Returns by how much a copy raises a counter of `before`. It is 0 if the creates raise it far enough. Otherwise
     /// it covers all numbers, so that no client gets one of them during the copy.
     fn rise(&self, before: u32) -> u32 {
@@ -45,53 +49,31 @@ impl Children {
     }
 }
 
-/// Warns of the counters that are higher than those of a copy, for parents with numbered children and for emptied ones.
-pub fn warn_of_lost(found: &[VisitedNode]) {
-    let is_copied = |node: &&VisitedNode| node.stat.is_some_and(|stat| stat.ephemeral_owner == 0);
-    let all = by_parent(found.iter().map(|node| (node.path.as_str(), false)));
-    let copied = by_parent(found.iter().filter(is_copied).map(|node| (node.path.as_str(), true)));
-    let lost = found.iter().filter_map(|node| {
-        let (next, children) = (counter(node.stat?), all.get(node.path.as_str()));
-        let in_copy = copied.get(node.path.as_str()).map_or(0, |copied| copied.rise(0) + copied.created);
-        let may_be_used = children.is_none_or(|children| children.end > 0);
-        (may_be_used && next > in_copy).then_some((children.is_none(), &node.path, next))
-    });
-    let mut lost: Vec<_> = lost.collect();
-    lost.sort_unstable();
-    for (_, path, next) in lost.iter().take(WARNINGS_MAX) {
-        output::warn(&format!(
-            "the sequence counter of {path} is not copied: a new copy uses numbers below {next} again"
-        ));
-    }
-    if lost.len() > WARNINGS_MAX {
-        let more = counted(lost.len() - WARNINGS_MAX, "other sequence counter");
-        output::warn(&format!("this also applies to {more}"));
-    }
-}
-
-/// Returns by how much the counter of each parent must rise before its children are copied. `nodes` has each path of an
-/// import, and whether it is new.
-pub async fn rises<'a>(
+/// Returns by how much the counters must rise before children are copied, by the position of the first child. `nodes`
+/// has each path of an import in tree order, and whether it is new. `path_at` returns the path at a position.
+pub async fn rises(
     session: &mut Session,
-    nodes: impl Iterator<Item = (&'a str, bool)>,
-) -> Result<BTreeMap<&'a str, u32>> {
-    let parents: Vec<_> = by_parent(nodes).into_iter().filter(|(_, children)| children.rise(0) > 0).collect();
+    nodes: impl Iterator<Item = (String, bool)>,
+    path_at: impl Fn(usize) -> String,
+) -> Result<BTreeMap<usize, u32>> {
+    let parent_at = |first| parent(&path_at(first)).unwrap_or("/").to_owned();
     let (mut rises, mut gaps) = (BTreeMap::new(), 0);
-    for batch in parents.chunks(BATCH) {
+    for batch in with_gaps(nodes).chunks(BATCH) {
         let requests =
-            batch.iter().map(|(path, _)| Request::Exists { path: (*path).to_owned(), watch: false });
-        for ((path, children), answer) in batch.iter().zip(session.batch(requests).await?) {
+            batch.iter().map(|(first, _)| Request::Exists { path: parent_at(*first), watch: false });
+        for ((first, children), answer) in batch.iter().zip(session.batch(requests).await?) {
             let rise = children.rise(if let Ok(Response::Stat(stat)) = answer { counter(stat) } else { 0 });
             gaps += rise.saturating_sub(children.created);
             if gaps > GAPS_MAX {
                 return Err(Exit::Conflict.because(format!(
-                    "nothing was written, because the sequence counter of {path} must rise to {}, and one command \
+                    "nothing was written, because the sequence counter of {} must rise to {}, and one command \
                      skips at most {GAPS_MAX} unused numbers. {WITHOUT_COUNTERS}. zke restore --path restores counters \
                      of any size from a backup",
+                    parent_at(*first),
                     children.end
                 )));
             }
-            rises.insert(*path, rise);
+            rises.insert(*first, rise);
         }
     }
     Ok(rises)
@@ -111,30 +93,49 @@ pub fn raise(parent: &str, count: usize) -> Vec<Request> {
     (0..count).flat_map(|_| [create(&child, None, Vec::new()), delete(&child, ANY_VERSION)]).collect()
 }
 
-fn by_parent<'a>(nodes: impl Iterator<Item = (&'a str, bool)>) -> BTreeMap<&'a str, Children> {
-    let mut parents = BTreeMap::<_, Children>::new();
-    for (path, is_created) in nodes {
-        let Some(parent) = parent(path) else { continue };
-        let children = parents.entry(parent).or_default();
-        children.created += u32::from(is_created);
-        children.end = children.end.max(likely_number(path).map_or(0, |number| number + 1));
+/// Returns the children whose numbers have gaps, with the position of the first one.
+fn with_gaps(nodes: impl Iterator<Item = (String, bool)>) -> Vec<(usize, Children)> {
+    // Only the ancestors of the current node can get more children.
+    let (mut ancestors, mut found) = (Vec::<(String, usize, Children)>::new(), Vec::new());
+    let mut close = |(_, first, children): (String, usize, Children)| {
+        found.extend((children.rise(0) > 0).then_some((first, children)));
+    };
+    for (position, (path, is_created)) in nodes.enumerate() {
+        let parent = parent(&path).unwrap_or("/");
+        while let Some(done) = ancestors.pop_if(|(ancestor, ..)| below(ancestor, parent).is_none()) {
+            close(done);
+        }
+        let own = ancestors.pop_if(|(ancestor, ..)| ancestor == parent);
+        let (parent, first, mut children) =
+            own.unwrap_or_else(|| (parent.to_owned(), position, Children::default()));
+        children.add(&path, is_created);
+        ancestors.push((parent, first, children));
     }
-    parents
+    ancestors.into_iter().for_each(close);
+    found.sort_unstable_by_key(|(first, _)| *first);
+    found
 }
 
 /// Like [`number`], without times and ids. One UUID in a thousand ends with a number below [`LIKELY_TIME`], so a high
 /// number does not count if it is the end of a longer hexadecimal word.
 fn likely_number(path: &str) -> Option<u32> {
-    let word = path.rsplit(|letter: char| !letter.is_alphanumeric()).next()?;
-    let may_be_id = word.len() > DIGITS && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    number(word).filter(|number| *number < if may_be_id { GAPS_MAX } else { LIKELY_TIME })
+    let word = last_word(path);
+    number(word).filter(|number| *number < if may_be_id(word) { GAPS_MAX } else { LIKELY_TIME })
+}
+
+fn last_word(path: &str) -> &str {
+    path.rsplit(|letter: char| !letter.is_alphanumeric()).next().unwrap_or_default()
+}
+
+fn may_be_id(word: &str) -> bool {
+    word.len() > DIGITS && word.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 pub fn number(path: &str) -> Option<u32> {
     path.get(path.len().checked_sub(DIGITS)?..)?.parse().ok()
 }
 
-/// Returns the next number. The `cversion` of a Stat counts both the creates and the deletes of children.
+/// Returns the next number, modulo 2^31. The `cversion` of a Stat counts both the creates and the deletes of children.
 fn counter(stat: Stat) -> u32 {
     stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2
 }

@@ -6,8 +6,9 @@ use clap::Args;
 use zke_backups::Moment;
 use zke_wire::Request;
 
-use super::saved::{Part, SavedTree};
+use super::saved::{self, Collector, Part, SavedTree};
 use super::{in_session, wrong_answer};
+use crate::backups::archive::Located;
 use crate::backups::bucket::BucketOptions;
 use crate::backups::log::ArchivedLog;
 use crate::common_args::moment;
@@ -48,23 +49,34 @@ impl Source {
         part: Part<'_>,
         work: impl AsyncFnOnce(&mut OpenTree<'_>) -> Result<T>,
     ) -> Result<T> {
-        let Some(saved) = self.saved(place, part).await? else {
-            self.bucket.expect_unused("name the backup with --backup, or a moment with --at")?;
-            let target = place.find(None).await?;
-            return in_session(&target, async |session| work(&mut OpenTree::Live(session)).await).await;
-        };
-        work(&mut OpenTree::Saved(saved)).await
+        match self.saved(place, part.root, SavedTree::of(part)).await? {
+            Some(saved) => work(&mut OpenTree::Saved(saved)).await,
+            None => {
+                in_session(&place.find(None).await?, async |session| work(&mut OpenTree::Live(session)).await)
+                    .await
+            }
+        }
     }
 
-    /// Returns the tree of the backup or the moment, if one is named.
-    pub async fn saved(&self, place: &ConnectOptions, part: Part<'_>) -> Result<Option<SavedTree>> {
+    /// Adds the subtree `root` of the backup or the moment to `empty`. Returns `None` if neither is named.
+    pub async fn saved<C: Collector>(
+        &self,
+        place: &ConnectOptions,
+        root: &str,
+        empty: C,
+    ) -> Result<Option<C>> {
         match (self.at, self.backup.as_deref()) {
             (Some(at), backup) => {
                 let log = ArchivedLog::find(place, backup, self.of.as_deref(), &self.bucket).await?;
-                SavedTree::replay(log, at, part).await.map(Some)
+                saved::replay(log, at, root, empty).await.map(Some)
             }
-            (None, Some(backup)) => SavedTree::load(place, backup, &self.bucket, part).await.map(Some),
-            (None, None) => Ok(None),
+            (None, Some(backup)) => {
+                saved::load(Located::find(place, backup, &self.bucket).await?, root, empty).await.map(Some)
+            }
+            (None, None) => {
+                self.bucket.expect_unused("name the backup with --backup, or a moment with --at")?;
+                Ok(None)
+            }
         }
     }
 

@@ -6,10 +6,11 @@ use anyhow::{Context as _, Error, Result};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
+use zke_net::bounded;
 use zke_wire::{Acl, ErrorCode, Id, Request, Response, perms};
 
 use super::acl::{Entries, expect_hashes};
-use super::{in_session, input, path_to_change, wrong_answer};
+use super::{DATA_MIB_MAX, in_session, input, path_to_change, wrong_answer};
 use crate::exit::Exit;
 use crate::output::Format;
 use crate::reach::Target;
@@ -83,7 +84,9 @@ impl Set {
 
 /// Returns the data that a command has as an argument or in a file.
 pub fn data_argument(text: Option<&str>, file: Option<&Path>) -> Result<Option<Bytes>> {
-    Ok(file.map(input).transpose()?.or(text.map(Vec::from)).map(Bytes::from))
+    let Some(file) = file else { return Ok(text.map(|text| Vec::from(text).into())) };
+    let data = input(file).and_then(|input| bounded::read(input, DATA_MIB_MAX));
+    Ok(Some(data.with_context(|| format!("cannot read {}", file.display()))?.into()))
 }
 
 /// Explains a refused create of `set` or `create`.

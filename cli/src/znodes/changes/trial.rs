@@ -2,7 +2,7 @@
 //!
 //! A trial is a write that the server checks and then refuses. It changes no node or counter, and triggers no watch.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::iter;
 
 use anyhow::Result;
@@ -10,55 +10,55 @@ use bytes::Bytes;
 use zke_wire::path::parent;
 use zke_wire::{Acl, ErrorCode, FrameDecoder, Id, MultiResult, Request, Response, perms};
 
-use super::{Action, Change};
+use super::{Action, Change, Created};
 use crate::exit::Exit;
 use crate::output;
-use crate::reach::session::{Answer, BATCH, Session, request_bytes};
+use crate::reach::session::{Answer, Session, batches, request_bytes};
 use crate::znodes::write::{ANY_VERSION, create, delete, grants_write_first, set_data};
 use crate::znodes::{SYSTEM, below, sequence};
 
 /// The version that an ACL would have after 2^32 - 2 changes. The server compares it after all other checks.
 pub const UNREACHED_VERSION: i32 = -2;
 
+/// The number of met needs that are remembered. Changes with the same needs are mostly neighbours, and a forgotten need
+/// only costs another trial.
+const MET_MAX: usize = 4_096;
+
 pub(super) struct Trials<'a> {
-    pub changes: &'a [Change<'a>],
-    /// The ACL of each node that the changes create.
-    created: HashMap<&'a str, &'a [Acl]>,
+    pub created: Created<'a>,
 }
 
 /// Something that a change needs. One trial is enough for all changes with the same needs.
-#[derive(PartialEq, Eq, Hash)]
-enum Need<'a> {
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Need {
     /// A permission on an existing node.
-    Right(&'a str, i32),
+    Right(String, i32),
     /// A permission on a new node with this ACL.
-    RightOnNew(&'a [Acl], i32),
-    Valid(&'a [Acl]),
+    RightOnNew(Vec<Acl>, i32),
+    Valid(Vec<Acl>),
 }
 
-impl<'a> Trials<'a> {
-    pub fn of(changes: &'a [Change<'a>]) -> Self {
-        let created = changes.iter().filter_map(|change| match &change.action {
-            Action::CreateParent => Some((change.path, &[][..])),
-            Action::Create { acl, .. } => Some((change.path, acl.as_slice())),
-            _ => None,
-        });
-        Self { changes, created: created.collect() }
-    }
-
+impl Trials<'_> {
     /// Fails for the first change that the server would refuse because of a permission, an ACL or the parent.
-    pub async fn check(&self, session: &mut Session) -> Result<()> {
-        let (bar, mut seen) = (output::progress("trying", Some(self.changes.len())), HashSet::new());
-        for batch in self.changes.chunks(BATCH) {
-            let needs =
-                batch.iter().flat_map(|change| self.needs(change)).filter(|need| !seen.contains(need));
-            seen.extend(granted_to_everybody(session, needs.collect()).await?);
-            let has_new_need = |change: &&'a Change<'a>| {
+    pub async fn check(
+        &self,
+        session: &mut Session,
+        changes: impl Iterator<Item = Change>,
+        count: usize,
+    ) -> Result<()> {
+        let (bar, mut seen) = (output::progress("trying", Some(count)), HashSet::new());
+        for batch in batches(changes, |_| 0) {
+            if seen.len() > MET_MAX {
+                seen.clear();
+            }
+            let needs: Vec<_> = batch.iter().map(|change| self.needs(change)).collect();
+            let unseen = needs.iter().flatten().filter(|need| !seen.contains(*need));
+            seen.extend(granted_to_everybody(session, unseen.collect()).await?);
+            let trials = batch.iter().zip(needs).filter_map(|(change, needs)| {
                 let before = seen.len();
-                seen.extend(self.needs(change));
-                seen.len() > before
-            };
-            let trials = batch.iter().filter(has_new_need).map(|change| (change, self.request(change)));
+                seen.extend(needs);
+                (seen.len() > before).then(|| (change, self.request(change)))
+            });
             // The ancestors of a very deep node may not fit into one request.
             let (tried, requests): (Vec<_>, Vec<_>) =
                 trials.filter(|(_, request)| request_bytes(request) <= FrameDecoder::DEFAULT_MAX_LEN).unzip();
@@ -72,9 +72,9 @@ impl<'a> Trials<'a> {
                     // Another client may have created a missing parent.
                     (Action::Create { .. } | Action::RaiseCounter(_), Some(ErrorCode::NodeExists)) => {}
                     (Action::SetData { next_acl, .. }, Some(ErrorCode::NoAuth))
-                        if grants_write_first(session, change.path, next_acl).await? => {}
+                        if grants_write_first(session, &change.path, next_acl).await? => {}
                     (Action::Create { .. }, Some(ErrorCode::NoAuth))
-                        if parent(change.path).is_some_and(|parent| self.created.contains_key(parent)) =>
+                        if parent(&change.path).is_some_and(|parent| (self.created)(parent).is_some()) =>
                     {
                         return Err(Exit::Denied.because(format!(
                             "cannot {}: the copied ACL of its parent forbids it: log in as any user, or use --no-acl \
@@ -90,38 +90,37 @@ impl<'a> Trials<'a> {
         Ok(())
     }
 
-    fn needs(&self, change: &'a Change<'a>) -> Vec<Need<'a>> {
-        let parent = parent(change.path).unwrap_or("/");
-        let may = |path, right| {
-            self.created.get(path).map_or(Need::Right(path, right), |acl| Need::RightOnNew(acl, right))
+    fn needs(&self, Change { path, action }: &Change) -> Vec<Need> {
+        let parent = parent(path).unwrap_or("/");
+        let may = |path: &str, right| match (self.created)(path) {
+            Some(acl) => Need::RightOnNew(acl, right),
+            None => Need::Right(path.to_owned(), right),
         };
-        match &change.action {
+        match action {
             Action::CreateParent => vec![may(parent, perms::CREATE)],
-            Action::Create { acl, .. } => vec![may(parent, perms::CREATE), Need::Valid(acl)],
-            Action::SetData { .. } => vec![Need::Right(change.path, perms::WRITE)],
+            Action::Create { acl, .. } => vec![may(parent, perms::CREATE), Need::Valid(acl.clone())],
+            Action::SetData { .. } => vec![Need::Right(path.clone(), perms::WRITE)],
             // The node is created with this ACL, and with all permissions for the session.
-            Action::SetAcl(_) if self.created.contains_key(change.path) => Vec::new(),
-            Action::SetAcl(acl) => vec![Need::Right(change.path, perms::ADMIN), Need::Valid(acl)],
-            Action::Delete => vec![Need::Right(parent, perms::DELETE)],
-            Action::RaiseCounter(_) => vec![may(change.path, perms::CREATE), may(change.path, perms::DELETE)],
+            Action::SetAcl(_) if (self.created)(path).is_some() => Vec::new(),
+            Action::SetAcl(acl) => vec![Need::Right(path.clone(), perms::ADMIN), Need::Valid(acl.clone())],
+            Action::Delete => vec![Need::Right(parent.to_owned(), perms::DELETE)],
+            Action::RaiseCounter(_) => vec![may(path, perms::CREATE), may(path, perms::DELETE)],
         }
     }
 
-    fn request(&self, change: &Change<'_>) -> Request {
-        match change.action {
+    fn request(&self, change: &Change) -> Request {
+        match &change.action {
             // A multi cannot contain setACL.
-            Action::SetAcl(acl) => Request::SetAcl {
-                path: change.path.to_owned(),
-                acl: acl.to_vec(),
-                version: UNREACHED_VERSION,
-            },
+            Action::SetAcl(acl) => {
+                Request::SetAcl { path: change.path.clone(), acl: acl.clone(), version: UNREACHED_VERSION }
+            }
             Action::Delete => rolled_back(vec![change.request()]),
             Action::SetData { .. } => {
-                rolled_back(vec![set_data(change.path, Some(Bytes::new()), ANY_VERSION)])
+                rolled_back(vec![set_data(&change.path, Some(Bytes::new()), ANY_VERSION)])
             }
-            Action::CreateParent | Action::Create { .. } => rolled_back(self.creates(change.path)),
+            Action::CreateParent | Action::Create { .. } => rolled_back(self.creates(&change.path)),
             Action::RaiseCounter(_) => {
-                rolled_back([self.creates(change.path), sequence::raise(change.path, 1)].concat())
+                rolled_back([self.creates(&change.path), sequence::raise(&change.path, 1)].concat())
             }
         }
     }
@@ -130,26 +129,26 @@ impl<'a> Trials<'a> {
     pub fn creates(&self, path: &str) -> Vec<Request> {
         let upwards = iter::successors(Some(path), |path| parent(path));
         let mut creates: Vec<_> =
-            upwards.map_while(|path| Some(create(path, None, self.created.get(path)?.to_vec()))).collect();
+            upwards.map_while(|path| Some(create(path, None, (self.created)(path)?))).collect();
         creates.reverse();
         creates
     }
 }
 
 /// Returns the rights that need no trial. A read is cheaper than a trial, and adds no failure to the audit log.
-async fn granted_to_everybody<'a>(session: &mut Session, needs: HashSet<Need<'a>>) -> Result<Vec<Need<'a>>> {
+async fn granted_to_everybody(session: &mut Session, needs: HashSet<&Need>) -> Result<Vec<Need>> {
     let rights = needs.into_iter().filter_map(|need| match need {
         // The servers protect their own nodes regardless of the ACL.
-        Need::Right(path, right) if below(SYSTEM, path).is_none() => Some((path, right)),
+        Need::Right(path, right) if below(SYSTEM, path).is_none() => Some((path, *right)),
         _ => None,
     });
     let rights: Vec<_> = rights.collect();
     let acls =
-        session.batch(rights.iter().map(|(path, _)| Request::GetAcl { path: (*path).to_owned() })).await?;
+        session.batch(rights.iter().map(|(path, _)| Request::GetAcl { path: (*path).clone() })).await?;
     let granted = rights.into_iter().zip(acls).filter_map(|((path, right), answer)| {
         let Ok(Response::Acl { acl, stat }) = answer else { return None };
         let is_open = acl.iter().any(|entry| entry.id == Id::anyone() && entry.perms & right != 0);
-        (is_open && stat.ephemeral_owner == 0).then_some(Need::Right(path, right))
+        (is_open && stat.ephemeral_owner == 0).then(|| Need::Right(path.clone(), right))
     });
     Ok(granted.collect())
 }

@@ -1,10 +1,12 @@
 //! The znodes in which servers keep quotas, in the format of ZooKeeper's `setquota`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
 use serde::Serialize;
+use zke_wire::path::parent;
 use zke_wire::{ErrorCode, Request, Response};
 
 use crate::common_args::size;
@@ -79,12 +81,66 @@ pub fn stats_path(root: &str) -> String {
     format!("{ROOT}{root}{STATS}")
 }
 
-/// Returns all quotas by the root of their subtree.
-pub async fn read_all(session: &mut Session) -> Result<BTreeMap<String, Quota>> {
-    let found = walk(session, ROOT, usize::MAX).await?;
-    expect_visible(&found)?;
-    let roots: Vec<_> =
-        found.iter().filter_map(|node| node.path.strip_prefix(ROOT)?.strip_suffix(LIMITS)).collect();
+/// The quotas at and above some paths. They are searched from the top, so no other quota is read.
+#[derive(Default)]
+pub struct QuotasAbove {
+    /// The paths that have a quota at or below them, with their own quota.
+    known: BTreeMap<String, Option<Quota>>,
+}
+
+impl QuotasAbove {
+    /// Adds the quotas for up to [`BATCH`] paths. A quota that is known already is not read again.
+    pub async fn read(&mut self, session: &mut Session, mut paths: Vec<&str>) -> Result<()> {
+        let mut depth = 0;
+        while !paths.is_empty() {
+            depth += 1;
+            let ancestors = paths.iter().filter_map(|path| ancestor(path, depth));
+            let unknown: BTreeSet<_> = ancestors.filter(|root| !self.known.contains_key(*root)).collect();
+            let requests =
+                unknown.iter().map(|root| Request::Exists { path: format!("{ROOT}{root}"), watch: false });
+            let answers = session.batch(requests).await?.into_iter().zip(unknown);
+            let roots: Vec<_> = answers
+                .filter(|(answer, _)| *answer != Err(ErrorCode::NoNode))
+                .map(|(_, root)| root)
+                .collect();
+            let mut quotas = read_each(session, &roots).await?;
+            self.known.extend(roots.into_iter().map(|root| (root.to_owned(), quotas.remove(root))));
+            paths.retain(|path| ancestor(path, depth).is_some_and(|root| self.known.contains_key(root)));
+        }
+        Ok(())
+    }
+
+    /// Returns the quota that applies to a path, and its root.
+    pub fn nearest<'a>(&mut self, path: &'a str) -> Option<(&'a str, &mut Quota)> {
+        let root = iter::successors(Some(path), |path| parent(path))
+            .find(|path| self.known.get(*path).is_some_and(Option::is_some))?;
+        Some((root, self.known.get_mut(root)?.as_mut()?))
+    }
+}
+
+/// Returns the first `depth` names of a path, if it has that many.
+fn ancestor(path: &str, depth: usize) -> Option<&str> {
+    let mut ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
+    ends.nth(depth).map(|end| &path[..end]).filter(|ancestor| *ancestor != "/")
+}
+
+/// Returns the quotas at, above and below `path`, by the root of their subtree.
+pub async fn read_around(session: &mut Session, path: &str) -> Result<BTreeMap<String, Quota>> {
+    let mut above = QuotasAbove::default();
+    above.read(session, vec![path]).await?;
+    let mut quotas = BTreeMap::new();
+    if path == "/" || above.known.contains_key(path) {
+        let found = walk(session, format!("{ROOT}{path}").trim_end_matches('/'), usize::MAX).await?;
+        expect_visible(&found)?;
+        let roots = found.iter().filter_map(|node| node.path.strip_prefix(ROOT)?.strip_suffix(LIMITS));
+        quotas = read_each(session, &roots.collect::<Vec<_>>()).await?;
+    }
+    quotas.extend(above.known.into_iter().filter_map(|(root, quota)| Some((root, quota?))));
+    Ok(quotas)
+}
+
+/// Returns the quotas of those `roots` that have one.
+async fn read_each(session: &mut Session, roots: &[&str]) -> Result<BTreeMap<String, Quota>> {
     let mut quotas = BTreeMap::new();
     for batch in roots.chunks(BATCH) {
         let get = |path| Request::GetData { path, watch: false };
