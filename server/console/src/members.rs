@@ -79,9 +79,11 @@ impl Health {
 
 /// Returns all members in the order of their numbers.
 pub fn of(status: &MemberStatus, survey: &BTreeMap<MemberId, MemberReport>) -> Vec<Member> {
-    // A leader that is cut off still reports that it leads, in an older term.
+    // A leader that is cut off still reports that it leads: in an older term, or without a majority.
     let leaders = survey.iter().filter(|(_, report)| !report.replication.is_empty());
     let leader = leaders.max_by_key(|(_, report)| report.term);
+    let leader =
+        leader.filter(|(_, report)| status.voter_sets.iter().all(|voters| hears_majority(report, voters)));
     let members = status.members.iter().map(|(id, node)| {
         let health = Health::of(survey.get(id), leader.and_then(|(_, leader)| leader.replication.get(id)));
         let (role, health) = match leader {
@@ -95,6 +97,12 @@ pub fn of(status: &MemberStatus, survey: &BTreeMap<MemberId, MemberReport>) -> V
     let mut members: Vec<Member> = members.collect();
     members.sort_by_key(|member| (member.name.len(), member.name.clone()));
     members
+}
+
+fn hears_majority(leader: &MemberReport, voters: &[MemberId]) -> bool {
+    let heard =
+        voters.iter().filter(|voter| leader.replication.get(voter).is_some_and(|known| known.is_heard));
+    heard.count() > voters.len() / 2
 }
 
 /// Returns a CSS class, a word and a sentence for the whole ensemble.

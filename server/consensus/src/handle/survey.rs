@@ -45,7 +45,7 @@ pub struct MemberReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication {
     /// The number of committed log entries that the member lacks. 0 while it keeps up, although some are always in
-    /// transit.
+    /// transit. Also 0 if the lag is unknown, because the member has never answered this leader.
     pub lag_entries: u64,
     /// Whether the member answers heartbeats.
     pub is_heard: bool,
@@ -91,8 +91,11 @@ impl<R: AsyncRuntime> Acceptor<R> {
         let sync = self.leadership.sync().unwrap_or_default();
         let matched = if self.raft_thread.has_stale_role() { BTreeMap::new() } else { self.core.matched() };
         let replication = matched.into_iter().map(|(id, matched)| {
-            let lag_entries = if sync.keeps_up(id) { 0 } else { committed.saturating_sub(matched) };
-            (MemberId(id), Replication { lag_entries, is_heard: heard.contains(&id) })
+            let is_heard = heard.contains(&id);
+            let is_unknown = matched == 0 && !is_heard;
+            let lag_entries =
+                if is_unknown || sync.keeps_up(id) { 0 } else { committed.saturating_sub(matched) };
+            (MemberId(id), Replication { lag_entries, is_heard })
         });
         let note = self.note.lock().clone();
         MemberReport {
