@@ -3,12 +3,16 @@
 use maud::{Markup, html};
 
 use crate::history::{History, Points};
+use crate::members::{Health, Member};
 use crate::text;
 
 /// The shortest time axis, used while the process has few samples.
 const SPAN_MIN_S: f64 = 60.0;
 
-pub fn all(history: &History) -> Markup {
+pub fn all(history: &History, members: &[Member]) -> Markup {
+    // The figures of the ensemble come from this member's copy of the state.
+    let is_current = members.iter().any(|member| member.is_own && member.health == Health::InSync);
+    let ensemble = if is_current { "ensemble" } else { "may be out of date" };
     let count = |value: f64| text::number(value.round() as u64);
     html! {
         div.charts {
@@ -21,15 +25,15 @@ pub fn all(history: &History) -> Markup {
                 ("writes", history.mean_ms(|sample| sample.writes)),
             ]))
             (chart("Watches", "this member", count, &[("watches", history.level(|sample| sample.watches as f64))]))
-            (chart("Sessions", "ensemble", count, &[
+            (chart("Sessions", ensemble, count, &[
                 ("all", history.level(|sample| sample.sessions as f64)),
                 ("connected here", history.level(|sample| sample.connections as f64)),
             ]))
-            (chart("Nodes", "ensemble", count, &[
+            (chart("Nodes", ensemble, count, &[
                 ("all", history.level(|sample| sample.nodes as f64)),
                 ("ephemeral", history.level(|sample| sample.ephemerals as f64)),
             ]))
-            (chart("Size", "ensemble", |bytes| text::size(bytes as u64), &[
+            (chart("Size", ensemble, |bytes| text::size(bytes as u64), &[
                 ("paths and data", history.level(|sample| sample.data_bytes as f64)),
             ]))
         }

@@ -45,8 +45,10 @@ pub fn respond(context: &RequestContext, page: Result<Page, Problem>) -> Respons
                 a.skip href="#main" { "Skip to content" }
                 (header(context, &member))
                 main #main tabindex="-1" {
-                    @if clients.hub.is_read_only() {
-                        p.notice.warn { "This member has no quorum. Its nodes and sessions may be out of date." }
+                    div #quorum data-live {
+                        @if clients.hub.is_read_only() {
+                            p.notice.warn { "This member has no quorum. Its nodes and sessions may be out of date." }
+                        }
                     }
                     (page.body)
                 }
@@ -77,18 +79,20 @@ fn header(context: &RequestContext, member: &str) -> Markup {
                     a href=(url(to, &[])) aria-current=[(to == section).then_some("page")] { (name) }
                 }
             }
-            form role="search" action="/console/go" {
+            form role="search" action="/console/go" autocomplete="off" {
                 input #go type="search" name="q" aria-label="Go to a path, or search"
                     placeholder="Go to /a/path, or search" aria-keyshortcuts="/";
             }
-            @if let Some(login) = &context.login {
-                form.row method="post" action="/console/logout" {
-                    span { (login.scheme.name()) ":" (text::short(&login.user)) }
-                    @if context.is_super() { span.badge.warn { "super user" } }
-                    button { "Log out" }
+            div #login .row data-live {
+                @if let Some(login) = &context.login {
+                    form.row method="post" action="/console/logout" {
+                        span { (login.scheme.name()) ":" (text::short(&login.user)) }
+                        @if context.is_super() { span.badge.warn { "super user" } }
+                        button { "Log out" }
+                    }
+                } @else if section != "login" {
+                    a.button href=(login_url(context)) { "Log in" }
                 }
-            } @else if section != "login" {
-                a.button href=(login_url(context)) { "Log in" }
             }
         }
     }

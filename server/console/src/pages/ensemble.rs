@@ -37,6 +37,7 @@ fn render(context: &RequestContext, status: &MemberStatus, members: &[Member]) -
         p #lost .notice.bad role="alert" hidden {
             "This member does not answer, so the page is out of date. If its pod has restarted, open the tunnel again."
         }
+        p #old .notice.warn role="status" hidden { "These figures are not current. They are from " span #updated { "–" } "." }
         div #notices data-live {
             @if let Some(follow) = context.console.clients.member.follow() { (following(&follow)) }
             @if let (Serving::No(reason), false) = (status.serving, status.serving.is_ready()) {
@@ -57,7 +58,7 @@ fn render(context: &RequestContext, status: &MemberStatus, members: &[Member]) -
                 }
             }
         }
-        div #charts data-live { (chart::all(&history)) }
+        div #charts data-live { (chart::all(&history, members)) }
     };
     Page::new("Ensemble", body)
 }
