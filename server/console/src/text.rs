@@ -37,14 +37,22 @@ pub fn child_path(parent: &str, name: &str) -> String {
     [parent.trim_end_matches('/'), "/", name].concat()
 }
 
-/// A name for display. Characters that reorder text are escaped, because one name could otherwise look like another.
+/// A name or a path for display. One name must not look like another, so characters that reorder text are escaped, and
+/// white space at either end of a name is made visible.
 pub fn short(text: &str) -> String {
     let (shown, rest) = text.split_at(text.floor_char_boundary(SHOWN_MAX_BYTES));
-    let escape = |character: char| match character {
-        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => character.escape_unicode().to_string(),
-        _ => character.to_string(),
+    let escape = |(at, character): (usize, char)| {
+        let (before, after) = (&text[..at], &text[at + character.len_utf8()..]);
+        let is_at_end =
+            before.is_empty() || before.ends_with('/') || after.is_empty() || after.starts_with('/');
+        match character {
+            ' ' if is_at_end => "␣".to_owned(),
+            '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => character.escape_unicode().to_string(),
+            _ if is_at_end && character.is_whitespace() => character.escape_unicode().to_string(),
+            _ => character.to_string(),
+        }
     };
-    shown.chars().chain((!rest.is_empty()).then_some('…')).map(escape).collect()
+    shown.char_indices().map(escape).chain((!rest.is_empty()).then(|| "…".to_owned())).collect()
 }
 
 /// A count with separators, such as 300,000.
@@ -103,5 +111,6 @@ mod tests {
         assert_eq!(url("tree", &fields), "/console/tree?path=/a%20b%26%23%2B/%C3%BC&page=2");
         assert!(short(&format!("a{}", "ü".repeat(500))).ends_with("ü…"));
         assert_eq!(short("a\u{202e}b"), "a\\u{202e}b");
+        assert_eq!(short("/ a b /c\u{a0}/d "), "/␣a b␣/c\\u{a0}/d␣");
     }
 }

@@ -1,4 +1,6 @@
-//! The children of a node, sorted by name, one page at a time.
+//! The children of a node, sorted by name or by sequence number, one page at a time.
+
+use std::cmp::Ordering;
 
 use maud::{Markup, html};
 use zke_wire::{ErrorCode, Stat, path};
@@ -11,14 +13,17 @@ use crate::text::{self, url};
 
 /// The number of children from which a list has a filter field.
 const FILTER_FROM: usize = 10;
+/// The length of the number that ZooKeeper appends to the name of a sequential node.
+const SEQUENCE_DIGITS: usize = 10;
 
 pub fn list(reader: Reader<'_>, parent: &str, filter: &str, page: usize) -> Result<Markup, Problem> {
     let children = reader.children(parent)?;
     let mut names = children.names();
     if !filter.is_empty() {
-        names.retain(|name| name.contains(filter));
+        let wanted = filter.to_ascii_lowercase();
+        names.retain(|name| name.to_ascii_lowercase().contains(&wanted));
     }
-    Ok(card(reader, parent, &Paged::select(names, page, Ord::cmp), filter, None))
+    Ok(card(reader, parent, &Paged::select(names, page, order), filter, None))
 }
 
 /// Renders the page of the parent's list that contains `node`, so that the next node is one click away. Returns `None`
@@ -27,8 +32,18 @@ pub fn siblings(reader: Reader<'_>, node: &str, stat: &Stat) -> Option<Markup> {
     let (parent, own) = (path::parent(node).filter(|_| stat.num_children == 0)?, path::name(node));
     let children = reader.children(parent).ok()?;
     let names = children.names();
-    let page = names.iter().filter(|name| **name < own).count() / ROWS + 1;
-    Some(card(reader, parent, &Paged::select(names, page, Ord::cmp), "", Some(own)))
+    let page = names.iter().filter(|name| order(name, &own).is_lt()).count() / ROWS + 1;
+    Some(card(reader, parent, &Paged::select(names, page, order), "", Some(own)))
+}
+
+/// Puts sequential nodes last, in the order of their numbers, as a lock serves them. Their prefixes are often random.
+fn order(one: &&str, other: &&str) -> Ordering {
+    (sequence(one), one).cmp(&(sequence(other), other))
+}
+
+fn sequence(name: &str) -> Option<&str> {
+    let digits = name.bytes().rev().take(SEQUENCE_DIGITS + 1).take_while(u8::is_ascii_digit).count();
+    (digits == SEQUENCE_DIGITS).then(|| &name[name.len() - digits..])
 }
 
 fn card(reader: Reader<'_>, parent: &str, names: &Paged<&str>, filter: &str, own: Option<&str>) -> Markup {
@@ -46,7 +61,7 @@ fn card(reader: Reader<'_>, parent: &str, names: &Paged<&str>, filter: &str, own
                     " " span.muted { (text::number(names.total)) }
                 }
                 @if names.total >= FILTER_FROM || !filter.is_empty() {
-                    form.row action="/console/tree" {
+                    form.row action="/console/tree" autocomplete="off" {
                         input type="hidden" name="path" value=(parent);
                         input type="search" name="filter" value=(filter) aria-label="Name contains"
                             placeholder="Name contains";

@@ -12,7 +12,7 @@ use crate::problem::Problem;
 use crate::text::{self, url};
 use crate::walk::Walk;
 
-/// The work limit for one page: this many nodes, or 12 MiB of data.
+/// The work limit for one page: this many nodes, or 12 MiB of data. [`Walk`] raises it in a very wide directory.
 const WORK: usize = 50_000;
 /// The longest search text. The work for each node grows with its length.
 const TEXT_MAX_BYTES: usize = 256;
@@ -28,13 +28,20 @@ struct Query {
     data: String,
     /// The position at which the previous page ended.
     after: String,
+    /// The totals of the previous pages: results, visited nodes, and nodes without permission.
+    found: u32,
+    visited: u32,
+    hidden: u32,
+    /// Whether a previous page has skipped a path that is too long.
+    skipped: bool,
 }
 
 /// Handles the search field in the page header: opens a path, or searches for any other text.
 pub async fn go(context: RequestContext) -> Redirect {
     let Query { q, .. } = context.query().unwrap_or_default();
-    let typed = q.trim();
-    Redirect::to(&if typed.starts_with('/') { node_url(typed) } else { url("search", &[("q", typed)]) })
+    // A name can end with a space, but a path cannot begin with one.
+    let path = q.trim_start();
+    Redirect::to(&if path.starts_with('/') { node_url(path) } else { url("search", &[("q", &q)]) })
 }
 
 pub fn show(context: &RequestContext) -> Result<Page, Problem> {
@@ -43,7 +50,7 @@ pub fn show(context: &RequestContext) -> Result<Page, Problem> {
     let found = (!query.q.is_empty()).then(|| results(reader, root, &query));
     let body = html! {
         div.heading { h1 { "Search" } }
-        form.card.row.fields action="/console/search" {
+        form.card.row.fields action="/console/search" autocomplete="off" {
             label.grow { "Text" input type="search" name="q" value=(query.q) required autofocus[found.is_none()]; }
             label.grow { "Below" input.mono name="path" value=(root); }
             label.choice { input type="checkbox" name="data" checked[!query.data.is_empty()]; "Also in data" }
@@ -62,7 +69,7 @@ fn results(reader: Reader<'_>, root: &str, query: &Query) -> Result<Markup, Prob
     let wanted = query.q.to_ascii_lowercase();
     text::node_path(&query.after)?;
     let mut walk = Walk::new(reader, root, &query.after, WORK);
-    let (mut rows, mut visited, mut hidden) = (Vec::new(), 0, 0);
+    let (mut rows, mut visited, mut hidden) = (Vec::new(), query.visited as usize, query.hidden as usize);
     while rows.len() < ROWS
         && let Some((node, stat)) = walk.next()
     {
@@ -84,17 +91,21 @@ fn results(reader: Reader<'_>, root: &str, query: &Query) -> Result<Markup, Prob
         }
         (visited, hidden) = (visited + 1, hidden + usize::from(stat.is_none()));
     }
-    let last = walk.position();
+    let (last, earlier) = (walk.position(), query.found as usize);
+    let (found, skipped) = (earlier + rows.len(), query.skipped || walk.has_skipped);
     let next = url("search", &[("q", &query.q), ("path", root), ("data", &query.data), ("after", last)]);
+    let next = format!("{next}&found={found}&visited={visited}&hidden={hidden}&skipped={skipped}");
     Ok(html! {
         section.card {
             div.heading {
-                h2 { (text::counted(rows.len(), "result")) " in " (text::counted(visited, "node")) }
+                h2 { (text::counted(found, "result")) " in " (text::counted(visited, "node")) @if !walk.is_complete() { " so far" } }
                 @if !walk.is_complete() { a.button.primary href=(next) { "Continue the search" } }
             }
             p.muted.wrap {
                 @if walk.is_complete() { "The search is complete." }
                 @else { "There are more nodes to search. This page ends at " (text::short(last)) "." }
+                @if earlier > 0 { " Earlier pages show " (text::counted(earlier, "result")) "." }
+                @if skipped { " Nodes with too long paths were skipped." }
                 @if hidden > 0 { " No permission to look into " (text::counted(hidden, "node")) "." }
             }
             @if !rows.is_empty() { (table("Results", &["Path", "Data"], 2, html! { @for row in &rows { tr { (row) } } })) }

@@ -10,7 +10,7 @@ use zke_front::hub::Hub;
 use zke_tree::WatchKind;
 use zke_wire::SessionId;
 
-use crate::context::RequestContext;
+use crate::context::{Reader, RequestContext};
 use crate::layout::{Page, session_link, table};
 use crate::paging::Paged;
 use crate::problem::Problem;
@@ -30,6 +30,8 @@ const COLUMNS: [&str; 7] =
 #[serde(default)]
 struct Query {
     filter: String,
+    /// The checkbox "Only watchers": any value that is not empty enables it.
+    watchers: String,
     order: String,
     page: usize,
 }
@@ -50,11 +52,15 @@ struct Local {
 
 pub fn show(context: &RequestContext) -> Result<Page, Problem> {
     let query: Query = context.query()?;
-    let (hub, filter) = (&context.console.clients.hub, query.filter.trim());
-    let filter = if filter.starts_with('/') { text::node_path(filter)? } else { filter };
-    let mut rows = rows(context)?;
+    let (hub, filter) = (&context.console.clients.hub, query.filter.trim_start());
+    let filter = if filter.starts_with('/') { text::node_path(filter)? } else { filter.trim_end() };
+    let reader = context.super_reader()?;
+    let owner = reader.state.read().owner(filter, reader.identities).ok().and_then(|owner| owner.session());
+    let mut rows = rows(reader, hub);
     let (all, here) = (rows.len(), rows.iter().filter(|row| row.local.is_some()).count());
-    rows.retain(|row| filter.is_empty() || row.matches(filter, hub));
+    rows.retain(|row| {
+        filter.is_empty() || row.matches(filter, hub) || Some(row.id) == owner && query.watchers.is_empty()
+    });
     let weight: fn(&Row) -> Option<u64> = match query.order.as_str() {
         "id" => |_| None,
         "ephemerals" => |row| Some(row.ephemerals as u64),
@@ -62,15 +68,20 @@ pub fn show(context: &RequestContext) -> Result<Page, Problem> {
         _ => |row| Some(row.local.as_ref()?.watches as u64),
     };
     let paged = Paged::select(rows, query.page, |a, b| (weight(b), a.id).cmp(&(weight(a), b.id)));
-    let page_url =
-        |page: &str| url("sessions", &[("filter", filter), ("order", &query.order), ("page", page)]);
+    let page_url = |page: &str| {
+        url(
+            "sessions",
+            &[("filter", filter), ("watchers", &query.watchers), ("order", &query.order), ("page", page)],
+        )
+    };
     let body = html! {
         div.heading {
             h1 { "Sessions" }
             p.grow { (text::number(all)) " in the ensemble, " (text::number(here)) " connected to this member." }
         }
-        form.card.row.fields action="/console/sessions" {
-            label.grow { "Session id, address, user, or watched path" input type="search" name="filter" value=(filter); }
+        form.card.row.fields action="/console/sessions" autocomplete="off" {
+            label.grow { "Session id, address, user, or an ephemeral or watched path" input type="search" name="filter" value=(filter); }
+            label.choice { input type="checkbox" name="watchers" checked[!query.watchers.is_empty()]; "Only watchers of the path" }
             label {
                 "Order"
                 select name="order" {
@@ -82,26 +93,25 @@ pub fn show(context: &RequestContext) -> Result<Page, Problem> {
         section.card {
             (paged.links("Pages of sessions", page_url))
             @if paged.total == 0 { p { "No session was found." } }
-            @else { (table("Sessions", &COLUMNS, 3, html! { @for row in &paged.rows { (row.render()) } })) }
+            @else { (table("Sessions", &COLUMNS, 3, html! { @for row in &paged.rows { (row.render(owner)) } })) }
             p.muted { "A member has the addresses, users and watches only of its own clients." }
         }
     };
     Ok(Page::new("Sessions", body))
 }
 
-fn rows(context: &RequestContext) -> Result<Vec<Row>, Problem> {
-    let state = context.super_reader()?.state.read();
+fn rows(reader: Reader<'_>, hub: &Hub) -> Vec<Row> {
+    let state = reader.state.read();
     let sessions: Vec<_> =
         state.sessions().map(|one| (one.id, one.timeout_ms, one.num_ephemerals())).collect();
     drop(state);
-    let hub = &context.console.clients.hub;
     let locals = hub.connections().into_iter().map(|connection| {
         let watches = hub.watches.lock().count_of(connection.id());
         (connection.session(), Local { watches, requests: connection.received.get(), connection })
     });
     let mut locals: HashMap<SessionId, Local> = locals.collect();
     let row = |(id, timeout_ms, ephemerals)| Row { id, timeout_ms, ephemerals, local: locals.remove(&id) };
-    Ok(sessions.into_iter().map(row).collect())
+    sessions.into_iter().map(row).collect()
 }
 
 impl Row {
@@ -111,16 +121,19 @@ impl Row {
             return connection
                 .is_some_and(|one| hub.watches.lock().is_armed(filter, WatchKind::Any, one.id()));
         }
+        // Clients such as kazoo print the id as a signed decimal number.
         self.id.to_string().contains(filter)
+            || filter.parse() == Ok(self.id.0)
             || connection.is_some_and(|one| {
                 one.peer().to_string().contains(filter) || users(&one.users()).contains(filter)
             })
     }
 
-    fn render(&self) -> Markup {
+    /// `owner` is the session that owns the node in the filter.
+    fn render(&self, owner: Option<SessionId>) -> Markup {
         html! {
             tr {
-                th scope="row" { (session_link(self.id)) }
+                th scope="row" { (session_link(self.id)) @if owner == Some(self.id) { " " span.badge { "owner" } } }
                 @match &self.local {
                     Some(local) => { td.mono { (local.connection.peer()) } td.wrap { (users(&local.connection.users())) } }
                     None => td.muted colspan="2" { "not connected here" },
