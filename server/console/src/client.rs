@@ -57,10 +57,9 @@ struct Client {
 
 impl Client {
     async fn run(mut self, login: Option<&Login>, request: &Request) -> Result<(), Problem> {
-        let _session = self.exchange(&[]).await?;
-        if let Some(login) = login {
-            self.authenticate(login).await?;
-        }
+        self.open_session(login)
+            .await
+            .map_err(|problem| if problem == Problem::NoAnswer { Problem::NotSent } else { problem })?;
         let response = self.call(request).await;
         if response != Err(Problem::NoAnswer) {
             // The session expires by itself if the close request fails.
@@ -71,6 +70,14 @@ impl Client {
             MultiResult::Error(code) => Err((*code).into()),
             _ => Ok(()),
         })
+    }
+
+    async fn open_session(&mut self, login: Option<&Login>) -> Result<(), Problem> {
+        let _session = self.exchange(&[]).await?;
+        if let Some(login) = login {
+            self.authenticate(login).await?;
+        }
+        Ok(())
     }
 
     async fn authenticate(&mut self, login: &Login) -> Result<Response, Problem> {

@@ -3,7 +3,7 @@
 //! Pages get the state only from here, after the checks that a client would have to pass.
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use zke_front::auth::identity::Identities;
 use zke_front::connection::reads::{exceeds_names_limit, extent_of};
 use zke_front::login::{Login, Scheme};
 use zke_tree::{Children, State};
-use zke_wire::{ErrorCode, Id};
+use zke_wire::{ErrorCode, Id, Stat};
 
 use crate::problem::Problem;
 use crate::{Console, Mode, gate, text};
@@ -59,6 +59,14 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Returns the stat of a node, or `None` if the node exists but cannot be read.
+    pub fn stat(self, path: &str) -> Result<Option<Stat>, ErrorCode> {
+        match self.state.read().exists(path, self.identities) {
+            Err(ErrorCode::NoAuth) => Ok(None),
+            stat => stat.map(Some),
+        }
+    }
+
     /// Returns the names of a node's children. As for a client, the error is `MarshallingError` if they are too long to
     /// be copied under the lock.
     pub fn children(self, path: &str) -> Result<Children, ErrorCode> {
@@ -80,7 +88,7 @@ impl FromRequestParts<Arc<Console>> for RequestContext {
         let port = gate::host(&parts.headers).and_then(|host| host.port_u16()).unwrap_or(80);
         let cookie_name = format!("zke-console-{port}");
         let token = token(&parts.headers, &cookie_name);
-        let (identities, login) = token.and_then(|token| prove(console, token, peer)).unzip();
+        let (identities, login) = token.and_then(|token| prove(console, token, peer.ip())).unzip();
         let identities = Arc::new(identities.unwrap_or_else(|| Identities::of(peer.ip())));
         let (console, uri) = (Arc::clone(console), parts.uri.clone());
         Ok(Self { console, peer, uri, cookie_name, token, login, identities, _permit: None })
@@ -97,8 +105,10 @@ impl RequestContext {
         let announced = body.size_hint().upper().unwrap_or(u64::MAX);
         let read = async move {
             if announced.min(max_bytes as u64) > SMALL_FORM_BYTES as u64 {
-                let permit = Arc::clone(&self.console.large_forms).acquire_owned().await;
-                self._permit = permit.ok().map(Arc::new);
+                let Console { large_forms, large_form_without_login, .. } = &*self.console;
+                let permits =
+                    if self.admits(&self.identities) { large_forms } else { large_form_without_login };
+                self._permit = Arc::clone(permits).acquire_owned().await.ok().map(Arc::new);
             }
             // Copy each part at once: a list of very short parts would take many times the size of the form.
             let mut form = Vec::new();
@@ -117,6 +127,11 @@ impl RequestContext {
             Ok(form)
         };
         timeout(FORM_TIMEOUT, read).await.unwrap_or(Err(Problem::Busy))
+    }
+
+    /// Whether this browser had a login, and has none now.
+    pub fn has_lost_login(&self) -> bool {
+        self.token.is_some() && self.login.is_none()
     }
 
     pub fn is_super(&self) -> bool {
@@ -184,13 +199,17 @@ impl RequestContext {
     }
 }
 
-/// Checks the credentials of a login against the current users.
-fn prove(console: &Console, token: u128, peer: SocketAddr) -> Option<(Identities, Login)> {
+/// Checks the credentials of a login against the current users, and ends the login if they are no longer valid.
+pub fn prove(console: &Console, token: u128, peer: IpAddr) -> Option<(Identities, Login)> {
     let login = console.logins.lock().find(token, Instant::now())?;
-    let identities = login.identities(peer.ip(), &console.clients).ok()?;
+    let identities = login.identities(peer, &console.clients).ok();
+    let mut logins = console.logins.lock();
     // The scheme `digest` accepts unknown users, so the login of a revoked user does not always fail.
-    let is_revoked = !identities.is_verified() && console.logins.lock().was_verified(token);
-    (!is_revoked).then_some((identities, login))
+    let identities = identities.filter(|identities| identities.is_verified() || !logins.was_verified(token));
+    if identities.is_none() {
+        logins.remove(token);
+    }
+    Some((identities?, login))
 }
 
 /// Decodes a query or a form.

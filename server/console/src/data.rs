@@ -13,11 +13,10 @@ const HEX_LINE_BYTES: usize = 16;
 /// The deepest indentation. Without a limit, the indentation of `[[[[…` would grow quadratically.
 const INDENT_MAX: usize = 16;
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
     Json,
-    #[default]
     Text,
     Hex,
 }
@@ -53,18 +52,58 @@ impl Format {
     }
 }
 
-/// Returns the content of a text area. A browser changes carriage returns, so text that has one is edited as hex.
-pub fn to_form(data: &[u8]) -> (Format, String) {
-    match as_text(data).filter(|text| !text.contains('\r')) {
-        Some(text) => (Format::Text, text.to_owned()),
-        None => (Format::Hex, data.chunks(HEX_LINE_BYTES).map(|line| hex(line) + "\n").collect()),
+/// How a text area holds bytes. A browser sends every line break as CRLF, so the notation says which one is meant.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Notation {
+    #[default]
+    Text,
+    Crlf,
+    Hex,
+}
+
+impl Notation {
+    /// Returns the notation's name in a form, and its description on the page.
+    pub fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Text => ("text", "as text"),
+            Self::Crlf => ("crlf", "as text with CRLF line ends"),
+            Self::Hex => ("hex", "as hex"),
+        }
     }
 }
 
+/// Returns the content of a text area: text if a browser keeps all of its bytes, and hex otherwise.
+pub fn to_form(data: &[u8]) -> (Notation, String) {
+    let has_only_crlf = |text: &str| text.split("\r\n").all(|line| !line.contains(['\r', '\n']));
+    match as_text(data) {
+        Some(text) if !text.contains('\r') => (Notation::Text, text.to_owned()),
+        Some(text) if has_only_crlf(text) => (Notation::Crlf, text.to_owned()),
+        _ => to_hex_form(data),
+    }
+}
+
+fn to_hex_form(data: &[u8]) -> (Notation, String) {
+    (Notation::Hex, data.chunks(HEX_LINE_BYTES).map(|line| hex(line) + "\n").collect())
+}
+
+/// Converts the content of a text area from text to hex, or from hex to text. The bytes stay the same.
+pub fn convert(notation: Notation, text: &str) -> Result<(Notation, String), Problem> {
+    let data = from_form(notation, text)?;
+    if notation != Notation::Hex {
+        return Ok(to_hex_form(&data));
+    }
+    Some(to_form(&data)).filter(|(notation, _)| *notation != Notation::Hex).ok_or_else(|| {
+        Problem::Invalid("These bytes are binary or have mixed line ends, so edit them as hex.".to_owned())
+    })
+}
+
 /// Converts the content of a text area to bytes.
-pub fn from_form(format: Format, text: &str) -> Result<Vec<u8>, Problem> {
-    if format != Format::Hex {
-        return Ok(text.replace("\r\n", "\n").into_bytes());
+pub fn from_form(notation: Notation, text: &str) -> Result<Vec<u8>, Problem> {
+    match notation {
+        Notation::Text => return Ok(text.replace("\r\n", "\n").into_bytes()),
+        Notation::Crlf => return Ok(text.as_bytes().to_vec()),
+        Notation::Hex => {}
     }
     let digits = text.chars().filter(|c| !c.is_whitespace()).map(|c| Some(c.to_digit(16)? as u8));
     match digits.collect::<Option<Vec<u8>>>().as_deref().map(<[u8]>::as_chunks) {
@@ -142,11 +181,18 @@ mod tests {
     }
 
     #[test]
-    fn a_form_that_is_saved_unchanged_keeps_every_byte() {
-        for data in [&b""[..], b"\na\tb\n", b"a\r\nb", b"\xff\0", "größe".as_bytes(), &[7; 100]] {
-            let (format, text) = to_form(data);
-            assert_eq!(from_form(format, &text.replace('\n', "\r\n")).as_deref(), Ok(data));
+    fn a_form_keeps_every_byte_however_often_it_is_converted() {
+        let sent = |text: &str| text.replace("\r\n", "\n").replace(['\r', '\n'], "\r\n");
+        let texts = [&b""[..], b"\na\tb\n", b"\r\na\r\nb", "größe".as_bytes()];
+        for data in texts.into_iter().chain([&b"a\r\nb\n"[..], b"a\rb", b"\xff\0", &[7; 100]]) {
+            let (mut notation, mut text) = to_form(data);
+            for _ in 0..3 {
+                assert_eq!(from_form(notation, &sent(&text)).as_deref(), Ok(data));
+                let converted = convert(notation, &sent(&text));
+                assert_eq!(converted.is_ok(), texts.contains(&data), "{data:?}");
+                (notation, text) = converted.unwrap_or((notation, text));
+            }
         }
-        assert!(from_form(Format::Hex, "abc").is_err() && from_form(Format::Hex, "xy").is_err());
+        assert!(from_form(Notation::Hex, "abc").is_err() && from_form(Notation::Hex, "xy").is_err());
     }
 }

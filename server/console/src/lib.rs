@@ -9,6 +9,7 @@
 mod acl_text;
 mod chart;
 mod client;
+mod confirmations;
 mod context;
 mod data;
 mod gate;
@@ -24,6 +25,7 @@ mod walk;
 
 pub use gate::is_local_request;
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -37,6 +39,7 @@ pub use zke_config::ConsoleMode as Mode;
 use zke_front::clients::Clients;
 use zke_net::work_limiter::WorkLimiter;
 
+use confirmations::Confirmations;
 use history::{History, Sample};
 use logins::Logins;
 
@@ -57,9 +60,12 @@ pub struct Console {
     clients: Arc<Clients>,
     settings: Settings,
     logins: Mutex<Logins>,
+    confirmations: Mutex<Confirmations>,
     history: Mutex<History>,
     render_queue: WorkLimiter,
     large_forms: Arc<Semaphore>,
+    /// One permit for callers that lack a required login, so that they cannot delay the forms of others.
+    large_form_without_login: Arc<Semaphore>,
 }
 
 impl Console {
@@ -69,9 +75,11 @@ impl Console {
             clients,
             settings,
             logins: Mutex::default(),
+            confirmations: Mutex::default(),
             history: Mutex::default(),
             render_queue,
             large_forms: Arc::new(Semaphore::new(LARGE_FORMS_MAX)),
+            large_form_without_login: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -83,11 +91,26 @@ impl Console {
         pages::routes().route_layer(from_fn(gate::guard)).with_state(Arc::clone(self))
     }
 
-    /// Collects the figures for the charts, as long as it is polled. Returns at once if the console is off.
-    pub async fn record_history(&self) {
-        if self.settings.mode == Mode::Off {
-            return;
+    /// Collects the figures for the charts and ends revoked logins, as long as it is polled. Returns at once if the
+    /// console is off.
+    pub async fn run(&self) {
+        if self.settings.mode != Mode::Off {
+            tokio::join!(self.record_history(), self.end_revoked_logins());
         }
+    }
+
+    /// Checks the logins whose browsers send no request, because their user may be added again before the next one.
+    async fn end_revoked_logins(&self) {
+        loop {
+            sleep(logins::CHECK_INTERVAL).await;
+            let tokens = self.logins.lock().tokens();
+            for token in tokens {
+                context::prove(self, token, Ipv4Addr::LOCALHOST.into());
+            }
+        }
+    }
+
+    async fn record_history(&self) {
         loop {
             if let Some(sample) = Sample::take(&self.clients) {
                 self.history.lock().push(sample);

@@ -1,6 +1,6 @@
 //! The logins of this process, each with the random token that its browser has in a cookie.
 //!
-//! Logins contain credentials, not identities: a password changed on the server stops working at the next page.
+//! Logins contain credentials, not identities: a password changed on the server ends the login.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -14,6 +14,8 @@ use zke_front::login::Login;
 const LOGINS_MAX: usize = 256;
 /// The lifetime of a login: one working day.
 const LIFETIME: Duration = Duration::from_secs(8 * 3_600);
+/// The time between two checks of all logins. The files with the users are read at most once a second.
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The active logins, oldest first.
 #[derive(Default)]
@@ -48,6 +50,10 @@ impl Logins {
     pub fn find(&mut self, token: u128, now: Instant) -> Option<Login> {
         self.0.retain(|entry| now.duration_since(entry.begun) < LIFETIME);
         self.0.iter().find(|entry| entry.has(token)).map(|entry| entry.login.clone())
+    }
+
+    pub fn tokens(&self) -> Vec<u128> {
+        self.0.iter().map(|entry| entry.token).collect()
     }
 
     /// Whether the server verified the password when this login began.

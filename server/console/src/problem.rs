@@ -21,7 +21,11 @@ pub enum Problem {
     NoPasswords,
     ReadOnly,
     NotServing(NotServing),
+    /// The ensemble has not granted a session, so the request was never sent.
+    NotSent,
     NoAnswer,
+    /// The browser has returned to a form whose version of the node no longer exists.
+    OldForm,
     NoSession,
     NoPage,
     Busy,
@@ -43,22 +47,31 @@ impl Problem {
             | Self::SuperUserNeeded
             | Self::NoPasswords
             | Self::ReadOnly => StatusCode::FORBIDDEN,
-            Self::Refused(_) => StatusCode::CONFLICT,
+            Self::Refused(_) | Self::OldForm => StatusCode::CONFLICT,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
-            Self::NotServing(_) | Self::NoAnswer | Self::Busy => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NotServing(_) | Self::NotSent | Self::NoAnswer | Self::Busy => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
+    }
+
+    pub fn login_helps(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(ErrorCode::NoAuth | ErrorCode::InvalidAcl)
+                | Self::LoginNeeded
+                | Self::SuperUserNeeded
+        )
     }
 
     /// A page with nothing but this problem.
     pub fn page(&self, context: &RequestContext) -> Page {
         let (title, advice) = self.words();
-        let login_helps =
-            matches!(self, Self::Refused(ErrorCode::NoAuth) | Self::LoginNeeded | Self::SuperUserNeeded);
         let body = html! {
             section.card.narrow {
                 h1 { (title) }
                 p { (advice) }
-                @if login_helps { a.button.primary href=(layout::login_url(context)) { "Log in" } }
+                @if self.login_helps() { a.button.primary href=(layout::login_url(context)) { "Log in" } }
             }
         };
         Page { status: self.status(), ..Page::new(title, body) }
@@ -99,6 +112,13 @@ impl Problem {
                 "This member serves no clients now",
                 &*format!("Reason: {reason}. The page Ensemble shows the state of all members."),
             ),
+            Self::NotSent => (
+                "Nothing was changed",
+                "This member accepts no changes now. The page Ensemble shows the state of all members.",
+            ),
+            Self::OldForm => {
+                ("The node has changed", "This form is older than that change, so it cannot be saved.")
+            }
             Self::NoAnswer => (
                 "No answer from the ensemble",
                 "The change may or may not have been made. Look at the node before you try again.",
@@ -116,11 +136,15 @@ fn refusal(code: ErrorCode) -> (&'static str, &'static str) {
         ErrorCode::NoNode => ("No such node", "It was deleted, or the path is wrong."),
         ErrorCode::NoAuth => (
             "No permission",
-            "The ACL does not allow this. Log in as a user that it names. If you did, the password may be wrong.",
+            "The ACL does not allow this. Log in as a user that it names. If you did, the password or the scheme may be wrong.",
         ),
-        ErrorCode::BadVersion | ErrorCode::NotEmpty => (
+        ErrorCode::BadVersion => (
             "Changed by somebody else",
-            "The node was changed after you opened this form, so nothing was done. Open the node again.",
+            "The node was changed after you opened this form, so nothing was done.",
+        ),
+        ErrorCode::NotEmpty => (
+            "Nothing was deleted",
+            "A node has children that were not listed. They are new, or its ACL hides them from you.",
         ),
         ErrorCode::NodeExists => ("The node exists already", "Choose another name."),
         ErrorCode::NoChildrenForEphemerals => ("The parent is ephemeral", "Such nodes cannot have children."),

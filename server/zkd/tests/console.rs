@@ -3,5 +3,6 @@
 mod access;
 mod benchmark;
 mod changes;
+mod facts;
 mod scene;
 mod web;

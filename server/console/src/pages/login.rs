@@ -48,7 +48,8 @@ pub async fn log_in(mut context: RequestContext, body: Body) -> Response {
 
 pub async fn log_out(context: RequestContext) -> Response {
     end(&context);
-    let cookie = format!("{}=; Max-Age=0; {COOKIE_RULES}", context.cookie_name);
+    // The cookie stays without a valid token, so that a form in another tab is known to have lost its login.
+    let cookie = format!("{}=0; {COOKIE_RULES}", context.cookie_name);
     ([("set-cookie", cookie)], Redirect::to("/console")).into_response()
 }
 
@@ -101,6 +102,12 @@ fn form(context: &RequestContext, fields: &Fields, problem: Option<&Problem>) ->
         Scheme::Digest => auth_config.digest == Switch::On,
         Scheme::Sasl => auth_config.sasl_users.is_some(),
     });
+    // An account can use either scheme. For a user of a JAAS file, `digest` would succeed, and match no ACL.
+    let has_jaas_users = auth_config.accounts.is_none()
+        && auth_config.sasl_users.as_ref().is_some_and(|users| !users.is_empty());
+    if has_jaas_users {
+        schemes.reverse();
+    }
     let chosen = schemes.iter().find(|scheme| scheme.name() == fields.scheme).or(schemes.first());
     let chosen =
         chosen.ok_or_else(|| Problem::LoginFailed("neither digest nor SASL is enabled".to_owned()))?;
@@ -122,6 +129,9 @@ fn form(context: &RequestContext, fields: &Fields, problem: Option<&Problem>) ->
                 }
             }
             button.primary { "Log in" }
+            @if has_jaas_users && schemes.contains(&Scheme::Digest) {
+                p.muted { "Choose sasl for a user of the JAAS file, and digest for a digest ACL or the superDigest." }
+            }
             @if schemes.contains(&Scheme::Digest) {
                 p.muted { "As in ZooKeeper, digest may accept a wrong password. Such a login matches no ACL." }
             }

@@ -2,9 +2,10 @@
 
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use zke_tree::Owner;
-use zke_wire::{Acl, Stat, path};
+use zke_wire::{Acl, ErrorCode, Stat, path};
 
 use super::change::Change;
 use super::children;
@@ -22,20 +23,39 @@ struct Query {
     filter: String,
     page: usize,
     format: Option<Format>,
-    /// The change that redirected to this page.
-    done: Option<Change>,
+    /// The key of a [confirmation](crate::confirmations).
+    done: String,
 }
 
 pub fn show(context: &RequestContext) -> Result<Page, Problem> {
     let (reader, query) = (context.reader()?, context.query::<Query>()?);
     let path = text::node_path(&query.path)?;
-    let page = render(context, reader, path, &query).unwrap_or_else(|problem| problem.page(context));
+    let page =
+        render(context, reader, path, &query).unwrap_or_else(|problem| refusal(context, path, &problem));
+    let confirmation = context.console.confirmations.lock().take(&query.done);
     let body = html! {
-        @if let Some(change) = query.done { p.notice.good role="status" { (change.confirmation()) } }
+        @if let Some(sentence) = confirmation { p.notice.good role="status" { (sentence) } }
         (breadcrumbs(path))
         (page.body)
     };
     Ok(Page { body, ..page })
+}
+
+/// Renders a node that cannot be shown. An ACL that forbids reading can still allow changes.
+fn refusal(context: &RequestContext, path: &str, problem: &Problem) -> Page {
+    let page = problem.page(context);
+    let body = html! {
+        @if *problem == Problem::Refused(ErrorCode::NoAuth) {
+            div.heading {
+                p.grow { "You may not read " span.mono { (text::short(path)) } "." }
+                (Change::Create.button(context, path))
+                (Change::Acl.button(context, path))
+                @if path != "/" { (Change::Delete.button(context, path)) }
+            }
+        }
+        (page.body)
+    };
+    Page { body, ..page }
 }
 
 pub async fn download(context: RequestContext) -> Response {
@@ -43,10 +63,13 @@ pub async fn download(context: RequestContext) -> Response {
         let (reader, query) = (context.reader()?, context.query::<Query>()?);
         let path = text::node_path(&query.path)?;
         let (data, _) = reader.state.read().get_data(path, reader.identities)?;
-        let name =
-            path::name(path).replace(|c: char| !c.is_ascii_alphanumeric() && c != '.' && c != '-', "_");
+        let name = path::name(path);
+        // Browsers use the exact name (RFC 6266). Programs such as curl know only the plain one.
+        let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.' && c != '-', "_");
+        let exact = utf8_percent_encode(name, NON_ALPHANUMERIC);
         // Bytes are sent as application/octet-stream, which no browser executes.
-        let disposition = [("content-disposition", format!("attachment; filename=\"{name}\""))];
+        let disposition =
+            [("content-disposition", format!("attachment; filename=\"{plain}\"; filename*=UTF-8''{exact}"))];
         Ok((disposition, data.unwrap_or_default()).into_response())
     });
     file.await.unwrap_or_else(|problem| respond(&context, Err(problem)))
@@ -69,7 +92,7 @@ fn render(context: &RequestContext, reader: Reader<'_>, path: &str, query: &Quer
         div.heading {
             h1.mono.grow { (text::short(path)) }
             @if below > 0 { a.button href=(url("search", &[("path", path)])) { "Search below" } }
-            @if context.is_super() { a.button href=(url("sessions", &[("filter", path)])) { "Watchers" } }
+            @if context.is_super() { a.button href=(url("sessions", &[("filter", path), ("watchers", "on")])) { "Watchers" } }
             @if owner.session().is_none() { (Change::Create.button(context, path)) }
             @if path != "/" { (Change::Delete.button(context, path)) }
         }
@@ -139,6 +162,7 @@ fn stat_card(stat: &Stat, owner: Owner, below: u32) -> Markup {
                 }
                 dt { "Created" } dd { (text::moment(stat.ctime_ms)) span.aside { " czxid " (stat.czxid) } }
                 dt { "Modified" } dd { (text::moment(stat.mtime_ms)) span.aside { " mzxid " (stat.mzxid) } }
+                dt { "Data length" } dd { (text::counted(stat.data_length as usize, "byte")) }
                 dt { "Children" } dd { (text::number(stat.num_children)) span.aside { " pzxid " (stat.pzxid) } }
                 dt { "Nodes below" } dd { (text::number(below)) }
                 dt { "Versions" } dd { "data " (stat.version) ", children " (stat.cversion) ", ACL " (stat.aversion) }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
+use std::thread::sleep;
 use std::time::Duration;
 
 use socket2::Socket;
@@ -19,7 +20,11 @@ const NODE_PAGES: [&str; 6] = ["", "/download", "/edit", "/acl", "/create", "/de
 const CREATE: &str = "path=/a&name=new&acl=world:anyone:r";
 
 fn expect_closed(web: &Web, reason: &str) {
-    for page in NODE_PAGES {
+    expect_closed_pages(web, &NODE_PAGES, reason);
+}
+
+fn expect_closed_pages(web: &Web, pages: &[&str], reason: &str) {
+    for page in pages {
         web.get(&format!("/console/tree{page}?path=/a")).is(403).has(reason);
     }
     web.get("/console/search?q=a&path=/a").has(reason);
@@ -115,7 +120,11 @@ fn acls_decide_what_a_login_sees() {
     for other in
         [web.clone(), web.logged_in("digest", "al", "wrong"), web.logged_in("digest", "super", "wrong")]
     {
-        expect_closed(&other, "No permission");
+        // A change may be allowed without the permission to read, so its form opens.
+        expect_closed_pages(&other, &NODE_PAGES[..4], "No permission");
+        for page in &NODE_PAGES[4..] {
+            other.get(&format!("/console/tree{page}?path=/a")).lacks("hidden-name").lacks("digest:al:");
+        }
         other.get(search).has("0 results").has("No permission to look into 1 node");
         other.get(&format!("{search}&after=/a/b")).has("0 results");
         other.get("/console/tree?path=/a/hidden-name").is(200).has("This node has no children");
@@ -158,18 +167,28 @@ fn the_console_enforces_the_required_scheme_and_a_password_change_ends_the_login
 }
 
 #[test]
-fn the_login_of_a_revoked_user_ends() {
+fn the_login_of_a_revoked_user_ends_for_good() {
     let users = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&users, r#"{"listed": {"al": "pass"}}"#).unwrap();
     let scene = Scene::start(1, &format!("zke.usersFile={}", users.path().display()));
     scene.client(0, "al:pass").call(protected("/a", "hidden data", "auth", "")).unwrap();
-    let al = scene.web(0).logged_in("digest", "al", "pass");
+    let [al, idle] = [(); 2].map(|()| scene.web(0).logged_in("digest", "al", "pass"));
     al.get("/console/tree?path=/a").has("hidden data");
     std::fs::write(&users, "{}").unwrap();
     wait_until("the end of the login", SERVE_LIMIT, || {
         al.get("/console/tree?path=/a").body.contains("No permission")
     })
     .unwrap();
+    // The server notices the removal also for a browser that sends no request.
+    sleep(Duration::from_secs(1));
+    std::fs::write(&users, r#"{"listed": {"al": "pass"}}"#).unwrap();
+    wait_until("the user's return", SERVE_LIMIT, || {
+        scene.web(0).post("/console/login", "scheme=sasl&user=al&password=pass").head.contains("set-cookie")
+    })
+    .unwrap();
+    for ended in [al, idle] {
+        ended.get("/console/tree?path=/a").is(403).lacks("Log out");
+    }
 }
 
 #[test]
@@ -186,6 +205,10 @@ fn large_forms_are_read_only_after_the_login_and_two_at_a_time() {
     let kafka = web.logged_in("sasl", "kafka", "first");
     let first = expect(kafka.announce(page), b"HTTP/1.1 100");
     let _second = expect(kafka.announce(page), b"HTTP/1.1 100");
+    let ended = web.logged_in("sasl", "kafka", "first");
+    ended.post("/console/logout", "").is(303);
+    let text = "x".repeat(100_000);
+    ended.post(page, &format!("path=/&data={text}")).is(403).has("Your login has ended").has(&text);
     let mut third = kafka.announce(page);
     kafka.post("/console/tree/create", "path=/&name=a&acl=auth::r").is(303);
     let timeout = third.read_timeout().unwrap();

@@ -37,8 +37,10 @@ impl Web {
         Web { headers: format!("Cookie: {}\r\n", between(&head, "set-cookie: ", ";")), ..self.clone() }
     }
 
+    /// Follows redirects.
     pub fn get(&self, target: &str) -> Answer {
-        self.ask("GET", target, "")
+        let answer = self.ask("GET", target, "");
+        if answer.head.starts_with("HTTP/1.1 303") { self.get(answer.location()) } else { answer }
     }
 
     pub fn post(&self, target: &str, form: &str) -> Answer {
@@ -88,6 +90,15 @@ impl Answer {
     pub fn lacks(self, text: &str) -> Self {
         assert!(!self.body.contains(text), "{text} is shown: {self:?}");
         self
+    }
+
+    pub fn location(&self) -> &str {
+        between(&self.head, "location: ", "\r")
+    }
+
+    /// The value of a hidden field.
+    pub fn field(&self, name: &str) -> &str {
+        between(&self.body, &format!("\"{name}\" value=\""), "\"")
     }
 
     /// The target of the link with this label.

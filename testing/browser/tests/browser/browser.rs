@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use thirtyfour::common::command::FormatRequestData;
 use thirtyfour::prelude::*;
+use thirtyfour::{RequestData, SessionId};
 use zke_kit::ports::free_ports;
 use zke_kit::process::{Running, attached};
 use zke_kit::program::Program;
@@ -41,6 +43,13 @@ const AUDIT: &str = "
         return violations.map((rule) => `${theme}: ${rule.id}: ${rule.nodes[0].html} ${rule.nodes[0].failureSummary}`);
     };
     return check('dark', { runOnly: ['color-contrast'] }).then(async (dark) => dark.concat(await check('', {})));";
+/// A script that counts the forms that the page sends. It runs after the page's own listener.
+const COUNT_FORMS: &str = "
+    window.isOld = true;
+    localStorage.forms = 0;
+    addEventListener('submit', (event) => localStorage.forms = Number(localStorage.forms) + !event.defaultPrevented);";
+/// A latency at which the second click of a double click comes well before the answer to the first.
+pub const LATENCY: Duration = Duration::from_millis(600);
 
 pub struct Browser {
     pub driver: WebDriver,
@@ -92,7 +101,7 @@ impl Browser {
             if begun.elapsed() > PATIENCE {
                 panic!("never true: {condition}\n{}", self.run("return document.body.innerText").await);
             }
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
@@ -103,11 +112,7 @@ impl Browser {
 
     /// Clicks the last link, button or label with this text.
     pub async fn click(&self, text: &str) {
-        self.find(&format!("(//a | //button | //label)[normalize-space() = '{text}'][last()]"))
-            .await
-            .click()
-            .await
-            .unwrap();
+        self.control(text).await.click().await.unwrap();
     }
 
     /// Clicks, and waits for the next page.
@@ -117,12 +122,43 @@ impl Browser {
         self.until("!window.isOld").await;
     }
 
+    /// Clicks twice on a slow network, and waits for the next page. Returns the number of forms that were sent.
+    pub async fn double_click(&self, text: &str) -> Value {
+        self.run(COUNT_FORMS).await;
+        self.set_latency(LATENCY).await;
+        // The small move between the clicks takes the driver's default time, a quarter of a second.
+        let first = self.driver.action_chain().click_element(&self.control(text).await);
+        first.move_by_offset(1, 0).click().perform().await.unwrap();
+        self.until("!window.isOld").await;
+        self.set_latency(Duration::ZERO).await;
+        self.run("return Number(localStorage.forms)").await
+    }
+
+    /// Delays every answer of the server.
+    pub async fn set_latency(&self, latency: Duration) {
+        self.driver.cmd(SetLatency(latency)).await.unwrap();
+    }
+
+    pub async fn back(&self) {
+        self.driver.back().await.unwrap();
+    }
+
+    pub async fn reload(&self) {
+        self.driver.refresh().await.unwrap();
+    }
+
     /// Replaces the content of the field whose label begins with this text.
     pub async fn fill(&self, label: &str, text: &str) {
-        let inside = format!("//label[starts-with(., '{label}')]/*[self::input or self::textarea]");
-        let field = self.find(&format!("{inside} | //input[@aria-label = '{label}']")).await;
+        let field = self.field(label).await;
         field.clear().await.unwrap();
         field.send_keys(text).await.unwrap();
+    }
+
+    /// Waits until the field whose label begins with this text has a content. A browser restores it after the page has
+    /// loaded.
+    pub async fn holds(&self, label: &str, text: &str) {
+        let name = self.field(label).await.attr("name").await.unwrap().unwrap();
+        self.until(&format!("document.querySelector('main [name={name}]').value == {}", json!(text))).await;
     }
 
     /// Types wherever the focus is.
@@ -156,10 +192,31 @@ impl Browser {
         self.driver.screenshot(file).await.unwrap();
     }
 
+    async fn control(&self, text: &str) -> WebElement {
+        self.find(&format!("(//a | //button | //label)[normalize-space() = '{text}'][last()]")).await
+    }
+
+    async fn field(&self, label: &str) -> WebElement {
+        let inside = format!("//label[starts-with(., '{label}')]/*[self::input or self::textarea]");
+        self.find(&format!("{inside} | //input[@aria-label = '{label}']")).await
+    }
+
     async fn find(&self, xpath: &str) -> WebElement {
         match self.driver.find(By::XPath(xpath)).await {
             Ok(element) => element,
             Err(_) => panic!("not found: {xpath}\n{}", self.run("return document.body.innerText").await),
         }
+    }
+}
+
+/// A command that only Chromium's driver has.
+#[derive(Debug)]
+struct SetLatency(Duration);
+
+impl FormatRequestData for SetLatency {
+    fn format_request(&self, session: &SessionId) -> RequestData {
+        let conditions = json!({"network_conditions": {"latency": self.0.as_millis(), "throughput": -1}});
+        RequestData::new("POST".parse().unwrap(), format!("session/{session}/chromium/network_conditions"))
+            .add_body(conditions)
     }
 }

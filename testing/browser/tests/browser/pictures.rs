@@ -32,8 +32,13 @@ async fn take() {
     let _brokers: Vec<Raw> = (1..=BROKERS).map(|id| broker(&scene, id)).collect();
     browser.open(&format!("{}/login", url(&scene, 0))).await;
     browser.log_in("digest", "super", "secret").await;
-    // Pause the page's updates shortly before the load ends, so that it still shows the load.
-    browser.run(&format!("setTimeout(() => paused = true, {})", LOAD.as_millis() - 2_000)).await;
+    // End the page's updates shortly before the load ends, so that it still shows the load.
+    browser
+        .run(&format!(
+            "setTimeout(() => update = async () => updatedAt = new Date(), {})",
+            LOAD.as_millis() - 2_000
+        ))
+        .await;
     thread::scope(|scope| {
         for number in 0..12 {
             let scene = &scene;

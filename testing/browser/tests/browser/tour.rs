@@ -1,5 +1,8 @@
 //! A person clicks through every page of a follower's console while another member restarts.
 
+mod forms;
+mod live;
+
 use zke_test_client::raw::{Raw, children, create, data_of, get, set, watching};
 use zke_wire::ErrorCode;
 
@@ -90,7 +93,7 @@ async fn search(browser: &Browser) {
     browser.press(&format!("/item-0042{ENTER}")).await;
     browser.sees("100 results").await;
     browser.follow("Continue the search").await;
-    browser.sees("The search is complete").await;
+    browser.sees("100 results in 11,005 nodes The search is complete. Earlier pages show 100 results.").await;
     browser.fill("Text", "PORT").await;
     browser.click("Also in data").await;
     browser.follow("Find").await;
@@ -111,8 +114,9 @@ async fn edit(browser: &Browser, client: &mut Raw) {
     browser.sees("</pre><script>alert(1)</script>").await;
     browser.follow("Edit data").await;
     browser.follow("Save").await;
+    browser.sees("nothing was written").await;
     let (data, stat) = data_of(client.call(get("/app")));
-    assert_eq!((data.as_str(), stat.version), (HOSTILE_DATA, 2));
+    assert_eq!((data.as_str(), stat.version), (HOSTILE_DATA, 1));
 }
 
 async fn create_and_delete(browser: &Browser, client: &mut Raw) {

@@ -2,14 +2,15 @@
 
 use axum::http::StatusCode;
 use maud::{Markup, html};
+use zke_wire::ErrorCode;
 
 use super::subtree::Subtree;
-use super::{Change, Fields};
+use super::{Change, Fields, NO_CZXID};
 use crate::context::RequestContext;
-use crate::data::Format;
+use crate::data::{Format, Notation};
 use crate::layout::{Page, breadcrumbs, node_url};
 use crate::problem::Problem;
-use crate::text;
+use crate::text::{self, url};
 
 pub(super) fn render(
     context: &RequestContext,
@@ -36,13 +37,19 @@ pub(super) fn render(
         (breadcrumbs(path))
         div.heading { h1 { (title) " " span.mono.muted { (text::short(path)) } } }
         form.card.stack method="post" action=(change.url(path)) {
-            @if let Some(problem) = problem { (problem.alert()) }
+            @if let Some(problem) = problem { (problem.alert()) (remedy(context, change, fields, problem)) }
             input type="hidden" name="path" value=(path);
             input type="hidden" name="version" value=(fields.version);
             @if change != Change::Delete { input type="hidden" name="seen" value=(fields.seen); }
             (inputs)
             div.row {
                 button.primary.danger[change == Change::Delete] { (action) }
+                // The key Enter uses the first button, so this one must be the second.
+                @if matches!(change, Change::Create | Change::Data) {
+                    button name="convert" value="true" formnovalidate {
+                        @if fields.format == Notation::Hex { "Edit as text" } @else { "Edit as hex" }
+                    }
+                }
                 a.button href=(node_url(path)) { "Cancel" }
             }
         }
@@ -50,16 +57,44 @@ pub(super) fn render(
     Ok(Page { status: problem.map_or(StatusCode::OK, Problem::status), ..Page::new(title, body) })
 }
 
-fn data(fields: &Fields, rows: u8) -> Markup {
+/// Renders the way on after a problem. Its links open a new tab, so that this one keeps the user's text.
+fn remedy(context: &RequestContext, change: Change, fields: &Fields, problem: &Problem) -> Markup {
+    let is_edit = matches!(change, Change::Data | Change::Acl);
+    let is_old = matches!(problem, Problem::OldForm | Problem::Refused(ErrorCode::BadVersion));
+    let needs_new_form = is_edit && (is_old || fields.seen == NO_CZXID);
     html! {
-        // HTML drops the first line break of a text area.
-        label { "Data" textarea name="data" rows=(rows) spellcheck="false" { "\n" (fields.data) } }
-        fieldset.row {
-            legend { "The data above is written as" }
-            @for format in [Format::Text, Format::Hex] {
-                @let (value, label) = format.names();
-                label.choice { input type="radio" name="format" value=(value) checked[format == fields.format]; (label) }
+        @if problem.login_helps() {
+            p {
+                @if context.has_lost_login() { "Your login has ended. " }
+                a href=(url("login", &[])) target="_blank" { "Log in with a new tab" }
+                @if needs_new_form { "." } @else { ", and then send this form again." }
             }
+        }
+        @if needs_new_form {
+            p { a href=(change.url(&fields.path)) target="_blank" { "Edit the node in a new tab" } ", and copy your text there." }
+            @if let Ok(now) = change.current(context, &fields.path) {
+                @let content = if change == Change::Acl { now.acl } else { now.data };
+                @let (shown, shown_bytes) = Format::Text.show(content.as_bytes());
+                h2 { "The node now has" @if content.is_empty() { " no data" } }
+                @if !content.is_empty() {
+                    pre tabindex="0" role="group" aria-label="Current content" {
+                        code { (shown) @if shown_bytes < content.len() { "…" } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn data(fields: &Fields, rows: u8) -> Markup {
+    let (notation, description) = fields.format.names();
+    html! {
+        input type="hidden" name="format" value=(notation);
+        label {
+            // The notation of text that the browser restores into an old form is unknown.
+            "Data" @if fields.seen != NO_CZXID { ", " (description) }
+            // HTML drops the first line break of a text area.
+            textarea name="data" rows=(rows) spellcheck="false" { "\n" (fields.data) }
         }
     }
 }
@@ -80,6 +115,9 @@ fn deletion(subtree: &Subtree) -> Markup {
         p { "These nodes will be deleted. This cannot be undone." }
         pre tabindex="0" role="group" aria-label="Nodes to delete" {
             @for (path, _) in &subtree.0 { (text::short(path)) "\n" }
+        }
+        @if subtree.0.iter().any(|(_, stat)| stat.is_none()) {
+            p.muted { "A node that you may not read is deleted even if its data has changed, but only if it has no children." }
         }
         @if let Some(name) = subtree.name_to_confirm() {
             label { span { "To confirm, type " code { (name) } } input.mono name="name" required autocomplete="off"; }

@@ -14,13 +14,15 @@ const NODES_MAX: usize = 1_000;
 /// The work limit of the walk: enough for `NODES_MAX` nodes with the longest paths.
 const WORK: usize = 50 * NODES_MAX;
 
-/// The nodes of a subtree: at least one. Parents come before their children.
-pub struct Subtree(pub Vec<(String, Stat)>);
+/// The nodes of a subtree: at least one. Parents come before their children. A node that cannot be read has no stat.
+/// It can still be deleted, because that needs only a permission of its parent.
+pub struct Subtree(pub Vec<(String, Option<Stat>)>);
 
 impl Subtree {
     pub fn read(reader: Reader<'_>, root: &str) -> Result<Self, Problem> {
-        let stat = reader.state.read().exists(root, reader.identities)?;
-        let count = reader.state.read().all_children_number(root, reader.identities)? as usize + 1;
+        let stat = reader.stat(root)?;
+        let count =
+            reader.state.read().all_children_number(root, reader.identities).unwrap_or(0) as usize + 1;
         if count > NODES_MAX {
             return Err(Problem::Invalid(format!(
                 "Cannot delete {} nodes: the console deletes at most {} at a time. Use deleteall in zkCli.sh.",
@@ -30,9 +32,7 @@ impl Subtree {
         }
         let mut nodes = vec![(root.to_owned(), stat)];
         let mut walk = Walk::new(reader, root, "", WORK);
-        for (path, stat) in walk.by_ref().take(NODES_MAX) {
-            nodes.push((path, stat.ok_or(ErrorCode::NoAuth)?));
-        }
+        nodes.extend(walk.by_ref().take(NODES_MAX));
         if walk.has_skipped {
             return Err(Problem::Invalid(format!(
                 "Cannot delete these nodes: a path is longer than {} bytes. Use deleteall in zkCli.sh.",
@@ -55,15 +55,18 @@ impl Subtree {
     /// Returns the delete request, if the user has seen exactly these nodes and has confirmed the deletion.
     pub fn deletion(self, seen: u64, typed: &str) -> Result<Request, Problem> {
         if seen != self.fingerprint() {
-            return Err(ErrorCode::BadVersion.into());
+            let has_become_unreadable = matches!(self.0[..], [(_, None)]);
+            return Err(if has_become_unreadable { ErrorCode::NoAuth } else { ErrorCode::BadVersion }.into());
         }
-        if self.name_to_confirm().is_some_and(|name| name != typed) {
+        // A reader cannot tell the number and the kind of spaces.
+        if self.name_to_confirm().is_some_and(|name| name.split_whitespace().ne(typed.split_whitespace())) {
             return Err(Problem::Invalid(
                 "Nothing was deleted. Type the name of the node to confirm.".to_owned(),
             ));
         }
+        let ops = self.0.into_iter().rev();
         let ops =
-            self.0.into_iter().rev().map(|(path, stat)| Request::Delete { path, version: stat.version });
+            ops.map(|(path, stat)| Request::Delete { path, version: stat.map_or(-1, |stat| stat.version) });
         Ok(Request::Multi { ops: ops.collect() })
     }
 }

@@ -91,7 +91,7 @@ impl HttpPort {
         let routes = insight::routes().with_state(Arc::clone(daemon)).merge(console.routes());
         self.tasks.spawn(zke_net::http::serve(socket, routes, stop.clone().cancelled_owned()));
         self.tasks.spawn(async move {
-            stop.run_until_cancelled(console.record_history()).await;
+            stop.run_until_cancelled(console.run()).await;
         });
         Some(*daemon.console_port.get_or_init(|| port))
     }
