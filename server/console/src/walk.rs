@@ -3,6 +3,9 @@
 //! It uses only the reads of clients, so it never enters a node that the ACL hides. The state is locked for one read at
 //! a time. A walk can continue after any path, even if that node was deleted meanwhile. Paths that are too long for
 //! the console are skipped.
+//!
+//! The tree keeps names unsorted, so a walk that continues in a directory must list all of it again. Such a walk may then
+//! do as much work as the list took. So the lists never cost more than the visits, however wide the directory is.
 
 use std::vec;
 
@@ -30,7 +33,7 @@ pub struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// Begins below `root`, after the [position](Self::position) `after` if that is below it. Visits at most `work`
-    /// nodes, and always advances the position.
+    /// nodes, or more if it continues in a very wide directory, and always advances the position.
     pub fn new(reader: Reader<'a>, root: &str, after: &str, work: usize) -> Self {
         let done = after.strip_prefix(&child_path(root, "")).unwrap_or_default();
         let (mut parent, mut pending) = (root.to_owned(), Vec::new());
@@ -66,14 +69,15 @@ impl<'a> Walk<'a> {
         self.pending.is_empty() && self.levels.iter().all(|(_, names)| names.len() == 0)
     }
 
-    /// Adds the children whose names come after `after`, and returns the work that this took.
-    fn enter(&mut self, parent: &str, after: &str) -> usize {
+    /// Adds the children whose names come after `after`. `budget` gets the work that is left and the work of the list, and
+    /// returns the work that is left then.
+    fn enter(&mut self, parent: &str, after: &str, budget: fn(usize, usize) -> usize) {
         let children = self.reader.children(parent);
         self.has_skipped |= matches!(children, Err(ErrorCode::MarshallingError));
-        let Ok(children) = children else { return 0 };
+        let Ok(children) = children else { return };
         let mut names = children.names();
         let bytes: usize = names.iter().map(|name| name.len()).sum();
-        let work = (names.len() / NAMES_PER_UNIT).max(bytes / BYTES_PER_UNIT);
+        self.work_left = budget(self.work_left, (names.len() / NAMES_PER_UNIT).max(bytes / BYTES_PER_UNIT));
         names.retain(|name| {
             let fits = parent.len() + name.len() < PATH_MAX_BYTES;
             self.has_skipped |= !fits;
@@ -83,7 +87,6 @@ impl<'a> Walk<'a> {
         let names = paging::first(names, self.work_left + 1, Ord::cmp);
         let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
         self.levels.push((parent.to_owned(), names.into_iter()));
-        work
     }
 }
 
@@ -92,38 +95,37 @@ impl Iterator for Walk<'_> {
     type Item = (String, Option<Stat>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let path = loop {
-            if self.work_left == 0 {
-                return None;
-            }
+        while self.work_left > 0 {
             if self.levels.is_empty() {
                 let (parent, after) = self.pending.pop()?;
-                let work = self.enter(&parent, &after);
-                self.work_left = self.work_left.saturating_sub(work);
+                self.enter(&parent, &after, usize::max);
             }
             let Some((parent, names)) = self.levels.last_mut() else { continue };
-            if let Some(name) = names.next() {
-                break child_path(parent, &name);
+            let Some(name) = names.next() else {
+                self.position = child_path(parent, "");
+                self.levels.pop();
+                continue;
+            };
+            let path = child_path(parent, &name);
+            self.position.clone_from(&path);
+            self.work_left -= 1;
+            self.charge(path.len());
+            // The node may have been deleted since its name was listed.
+            let Ok(stat) = self.reader.stat(&path) else { continue };
+            if stat.is_some_and(|stat| stat.num_children > 0) {
+                self.enter(&path, "", usize::saturating_sub);
             }
-            self.position = child_path(parent, "");
-            self.levels.pop();
-        };
-        self.position.clone_from(&path);
-        self.work_left = self.work_left.saturating_sub(1);
-        self.charge(path.len());
-        let stat = self.reader.state.read().exists(&path, self.reader.identities).ok();
-        if stat.is_some_and(|stat| stat.num_children > 0) {
-            let work = self.enter(&path, "");
-            self.work_left = self.work_left.saturating_sub(work);
+            return Some((path, stat));
         }
-        Some((path, stat))
+        None
     }
 }
 
 #[cfg(test)]
 mod tests {
     use parking_lot::RwLock;
-    use zke_tree::State;
+    use zke_tree::{Command, Now, Origin, Proposal, Settings, State, WriteOp};
+    use zke_wire::{Acl, SessionId};
 
     use super::*;
 
@@ -142,5 +144,50 @@ mod tests {
         assert_eq!(walk("/zookeeper/", 9), ".");
         assert_eq!(walk("/zookeeper/deleted/too", 9), "/zookeeper/quota.");
         assert_eq!(walk("/zz", 9), ".");
+    }
+
+    fn state_with(paths: impl Iterator<Item = String>) -> State {
+        let session = SessionId(1);
+        let create = |path| {
+            let op = WriteOp::Create { path, data: None, acl: vec![Acl::open()], flags: 0, with_stat: false };
+            Command::Client { session, attach_epoch: 0, identities: Vec::new(), op }
+        };
+        let mut commands = vec![Command::CreateSession { session, password: [1; 16], timeout_ms: 500 }];
+        commands.extend(paths.map(create));
+        let (now, settings, origin) = (Now::default(), Settings::default(), Origin::default());
+        let proposal = Proposal { now, settings, origin, first_sequence: 1, commands };
+        let mut state = State::new();
+        state.apply(&proposal, &mut |_, applied| assert!(applied.result.is_ok()));
+        state
+    }
+
+    /// Walks page by page through a directory whose children each have `below` children. Returns the number of visited
+    /// nodes plus the number of names, of which each page lists all.
+    fn work_for(children: usize, name_bytes: usize, below: usize) -> usize {
+        let child = |number| format!("/wide/{number:0name_bytes$}");
+        let subtree = |number| {
+            (0..=below).map(move |n| if n == 0 { child(number) } else { format!("{}/{n:02}", child(number)) })
+        };
+        let paths: Vec<String> = (0..children).flat_map(subtree).collect();
+        let state = RwLock::new(state_with(["/wide".to_owned()].into_iter().chain(paths.clone())));
+        let (mut after, mut visited, mut listed) = (String::new(), Vec::new(), 0);
+        loop {
+            let mut walk = Walk::new(Reader { state: &state, identities: &[] }, "/wide", &after, 10);
+            visited.extend(walk.by_ref().map(|(path, _)| path));
+            listed += children;
+            if walk.is_complete() {
+                assert_eq!(visited, paths);
+                return visited.len() + listed;
+            }
+            after = walk.position().to_owned();
+        }
+    }
+
+    #[test]
+    fn ten_times_the_children_take_ten_times_the_work() {
+        for (name_bytes, below) in [(8, 0), (45, 0), (600, 0), (8, 12)] {
+            let [small, large] = [200, 2_000].map(|children| work_for(children, name_bytes, below));
+            assert!(large <= 11 * small, "{small} and {large} for {name_bytes} bytes and {below} below");
+        }
     }
 }
