@@ -36,7 +36,8 @@ async fn a_person_uses_every_page_while_a_member_restarts() {
     let mut client = scene.client(own, "al:pass");
     client.call(create("/app", r#"{"port":9092}"#, 0)).unwrap();
     browser.sees("11,007 all").await;
-    browser.until(r"/no answer\s+[1-9]/.test(document.querySelector('table').innerText)").await;
+    // The new leader knows the lag only if the old one has answered it. That is never the whole log.
+    browser.until(r"/no answer\s+[1-9–]\s/.test(document.querySelector('table').innerText)").await;
     browser.click("Pause updates").await;
     browser.audit().await;
 

@@ -20,6 +20,9 @@ async fn the_figures_are_current_or_marked_as_old() {
     browser.run("document.querySelector('#members .scroll').focus({ focusVisible: true })").await;
     scene.servers[(leader + 1) % 3].kill().unwrap();
     browser.sees(&format!("{} follower no answer", name(1))).await;
+    // A new session is a log entry that the dead member lacks.
+    let _client = scene.client(leader, "al:pass");
+    browser.until(r"/no answer\s+[1-9]/.test(document.querySelector('table').innerText)").await;
     browser.until("getSelection() == 'server.1' && document.activeElement.matches('.scroll')").await;
 
     browser.click("Pause updates").await;
