@@ -170,7 +170,7 @@ fn answering(asked: &str, summary: &Summary, best: Option<&Summary>) -> Row {
         address: (asked != summary.name).then(|| asked.to_owned()),
         role: (summary.serving || summary.following).then(|| summary.role.clone()),
         state,
-        lag: progress.map(|progress| progress.lag_entries).or(by_zxid),
+        lag: progress.and_then(known_lag).or(by_zxid),
         clients: Some(summary.connections),
         version: Some(summary.version.clone()),
         uptime_ms: summary.uptime_ms,
@@ -187,6 +187,11 @@ fn in_different_ensembles(one: &Summary, other: &Summary) -> bool {
         Some((one, other)) => one != other,
         None => leads(one) && leads(other) && one.name != other.name,
     }
+}
+
+/// A leader counts its whole log as the lag of a member that has never answered it.
+fn known_lag(progress: Progress) -> Option<u64> {
+    (!progress.silent).then_some(progress.lag_entries)
 }
 
 fn lags(progress: Progress) -> bool {
@@ -240,7 +245,7 @@ fn not_asked(peer: &Peer) -> Row {
     Row {
         name: peer.name.clone(),
         state: if is_silent { State::Unreachable } else { State::NotAsked },
-        lag: peer.progress.map(|progress| progress.lag_entries),
+        lag: peer.progress.and_then(known_lag),
         problem: problem.map(str::to_owned),
         ..Row::default()
     }

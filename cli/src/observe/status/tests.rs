@@ -76,6 +76,17 @@ fn a_member_lags() {
 }
 
 #[test]
+fn a_member_that_does_not_answer_the_leader_has_no_lag() {
+    for asked in [1, 3] {
+        let mut answers = members(4_812);
+        answers.truncate(asked);
+        answers[0].1.as_mut().unwrap().peers[2].progress.as_mut().unwrap().silent = true;
+        let members = compose(None, &answers, None, Timestamp::MIN).members;
+        assert_eq!(members.iter().map(|row| row.lag).collect::<Vec<_>>(), [Some(0), Some(0), None]);
+    }
+}
+
+#[test]
 fn during_an_update() {
     let (mut answers, mut status) =
         (members(0), reported(Some("waiting for member 2 to be back, in sync and ready")));
