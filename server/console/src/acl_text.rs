@@ -15,6 +15,9 @@ const PERMISSIONS: [(i32, &str); 5] = [
     (perms::ADMIN, "admin"),
 ];
 
+/// The lengths in base64 of the hashes that a server can use.
+const HASH_LETTERS: [usize; 6] = [24, 28, 40, 44, 64, 88];
+
 pub fn permissions(entry: &Acl) -> impl Iterator<Item = &'static str> {
     PERMISSIONS.into_iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, name)| name)
 }
@@ -48,7 +51,25 @@ pub fn parse(lines: &str) -> Result<Vec<Acl>, Problem> {
         let limit = text::number(ACL_MAX_ENTRIES);
         return Err(Problem::Invalid(format!("The ACL has more than {limit} lines. Remove some.")));
     }
-    entries(lines)
+    let acl = entries(lines)?;
+    match acl.iter().find_map(|entry| mistake(&entry.id)) {
+        Some(advice) => Err(Problem::Invalid(format!("Cannot save this ACL: {advice}."))),
+        None => Ok(acl),
+    }
+}
+
+/// Explains an id that servers accept, but that matches nobody, and so locks its owner out.
+fn mistake(id: &Id) -> Option<&'static str> {
+    let before_commas = id.id.rsplit_once(',').into_iter().flat_map(|(before, _)| before.split(','));
+    let mut last_fields = before_commas.filter_map(|part| part.rsplit_once(':'));
+    let is_password = |(_, hash): (&str, &str)| !HASH_LETTERS.contains(&hash.len());
+    if last_fields.any(|(_, letters)| bits(letters).is_some()) {
+        Some("a line has several entries. Write each in its own line, without commas")
+    } else if id.scheme == "digest" && id.id.split_once(':').is_some_and(is_password) {
+        Some("a digest entry needs the hash, not the password. Log in as that user, and write auth::cdrwa")
+    } else {
+        None
+    }
 }
 
 fn entries(lines: &str) -> Result<Vec<Acl>, Problem> {
@@ -65,10 +86,13 @@ fn entries(lines: &str) -> Result<Vec<Acl>, Problem> {
 fn entry(line: &str) -> Option<Acl> {
     let (scheme, rest) = line.split_once(':')?;
     let (id, letters) = rest.rsplit_once(':')?;
+    Some(Acl { perms: bits(letters)?, id: Id::new(scheme, id) })
+}
+
+fn bits(letters: &str) -> Option<i32> {
     let bit =
         |letter: char| PERMISSIONS.iter().find(|(_, name)| name.starts_with(letter)).map(|(bit, _)| *bit);
-    let perms = letters.chars().try_fold(0, |perms, letter| Some(perms | bit(letter)?))?;
-    Some(Acl { perms, id: Id::new(scheme, id) })
+    letters.chars().try_fold(0, |perms, letter| Some(perms | bit(letter)?))
 }
 
 #[cfg(test)]
@@ -92,10 +116,25 @@ mod tests {
     }
 
     #[test]
+    fn a_password_or_a_joined_line_is_refused() {
+        for (line, cause) in [
+            ("digest:al:secret:cdrwa", "needs the hash"),
+            ("sasl:al:cdrwa,sasl:bo:r", "its own line"),
+            ("x509:CN=a,O=b:r, world:anyone:r", "its own line"),
+        ] {
+            assert!(matches!(parse(line), Err(Problem::Invalid(text)) if text.contains(cause)), "{line}");
+        }
+        assert!(parse("sasl:al:cdrwa\nsasl:bo:r\nauth::cdrwa").is_ok());
+    }
+
+    #[test]
     fn ids_may_contain_colons_and_commas() {
-        let lines = "digest:al:aGFzaA==:cdrwa\nx509:CN=a,O=b:r\nip:::1:\nauth::wa\n";
+        let lines = "digest:al:smGaoVKd/cQkjm7b88GyorAUz20=:cdrwa\nx509:CN=a,O=b:r\nip:::1:\nauth::wa\n";
         let acl = parse(lines).unwrap();
-        assert_eq!(acl[0], Acl { perms: perms::ALL, id: Id::new("digest", "al:aGFzaA==") });
+        assert_eq!(
+            acl[0],
+            Acl { perms: perms::ALL, id: Id::new("digest", "al:smGaoVKd/cQkjm7b88GyorAUz20=") }
+        );
         assert_eq!(write(&acl), lines);
         assert!(parse("world:anyone").is_err() && parse("world:anyone:rx").is_err());
     }

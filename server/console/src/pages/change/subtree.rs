@@ -25,7 +25,7 @@ impl Subtree {
             reader.state.read().all_children_number(root, reader.identities).unwrap_or(0) as usize + 1;
         if count > NODES_MAX {
             return Err(Problem::Invalid(format!(
-                "Cannot delete {} nodes: the console deletes at most {} at a time. Use deleteall in zkCli.sh.",
+                "Cannot delete {} nodes: the console deletes at most {} at a time. Use zke rm --recursive.",
                 text::number(count),
                 text::number(NODES_MAX)
             )));
@@ -35,7 +35,7 @@ impl Subtree {
         nodes.extend(walk.by_ref().take(NODES_MAX));
         if walk.has_skipped {
             return Err(Problem::Invalid(format!(
-                "Cannot delete these nodes: a path is longer than {} bytes. Use deleteall in zkCli.sh.",
+                "Cannot delete these nodes: a path is longer than {} bytes. Use zke rm --recursive.",
                 text::number(text::PATH_MAX_BYTES)
             )));
         }
