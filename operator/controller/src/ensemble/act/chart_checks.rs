@@ -50,11 +50,12 @@ pub async fn examine(
         failure.map_or(Ok(()), Err)?;
         admits_operator(ensemble, observation, template)?;
         let quotas = list(client, ensemble).await?;
-        // A full quota also hides the class, and its own message has the remedy.
         let class = class_of_new_claims(client, ensemble, observation).await;
-        let known = class.as_ref().ok().and_then(Option::as_ref);
-        has_volumes(client, ensemble, observation, (from, known), &quotas).await?;
-        keeps_storage(ensemble, (from, set), class?.as_deref())?;
+        let known = class.as_ref().ok();
+        known.map_or(Ok(()), |class| keeps_storage(ensemble, (from, set), class.as_deref()))?;
+        has_volumes(client, ensemble, observation, (from, known.and_then(Option::as_ref)), &quotas).await?;
+        // A full quota also hides the class, and the message above has its remedy.
+        class?;
         admits_pods(client, ensemble, template, (from, set), &quotas).await
     };
     let checked = tokio::time::timeout(CHECK_TIME_MAX, Box::pin(checked)).await;
