@@ -111,7 +111,9 @@ mod tests {
     #[test]
     fn a_high_counter_is_found_by_the_name_of_a_child_in_any_order() {
         for (next, name, is_lost) in [
-            (9_u64, "item-0000000007", true),
+            // A copy skips to 8, and its create then raises the counter to 9.
+            (9_u64, "item-0000000007", false),
+            (10, "item-0000000007", true),
             (1, "item-0000000000", false),
             (1_500_000_000, "item-1400000000", true),
             (MODULUS, "item-2147483647", true),
