@@ -1,4 +1,4 @@
-# A pod from which files on the claim of examples/backup.yaml can be copied. See docs/tasks/restore-subtree.md.
+# A pod from which files on the claim of examples/backup.yaml can be copied. See docs/tasks/restore.md#look-into-a-backup.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,7 +1,7 @@
 # An ensemble that survives the loss of a zone, with TLS, logins, verified backups in a bucket, and monitoring.
 #
 # It needs nodes in three zones, the Prometheus operator, and the bucket with its Secrets: see docs/tasks/buckets.md.
-# After the loss of the cluster, this file brings the data back: see docs/tasks/restore-latest.md.
+# After the loss of the cluster, this file brings the data back: see docs/tasks/restore-new.md#start-from-the-latest-backup.
 apiVersion: zkensemble.dev/v1alpha1
 kind: ZkEnsemble
 metadata:
@@ -78,7 +78,7 @@ spec:
   schedule: "0 */6 * * *"
   immediate: true
   retention: {keepLast: 28, keepWithin: 168h}
-  # Archives each write between the backups: see docs/tasks/restore-moment.md.
+  # Archives each write between the backups: see docs/tasks/restore.md#archive-the-log.
   log: {}
   verify: {interval: 24h}
   template:

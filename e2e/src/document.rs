@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use zke_kit::document::commands;
+use zke_kit::document::{commands, section};
 use zke_kit::program::Program;
 
 use crate::scenario::Scenario;
@@ -16,6 +16,14 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(330);
 pub fn run(scenario: &Scenario, path: &str) -> Result<()> {
     let commands = commands(&read(scenario, path)?);
     ensure!(!commands.is_empty(), "{path} has no commands");
+    run_commands(scenario, &commands).with_context(|| path.to_owned())
+}
+
+/// Like [`run`], for the part of a page below a heading such as `## Ports`.
+pub fn run_section(scenario: &Scenario, path: &str, heading: &str) -> Result<()> {
+    let page = read(scenario, path)?;
+    let commands = commands(section(&page, heading).with_context(|| format!("find {heading} in {path}"))?);
+    ensure!(!commands.is_empty(), "{heading} in {path} has no commands");
     run_commands(scenario, &commands).with_context(|| path.to_owned())
 }
 

@@ -22,15 +22,6 @@ const OPERATIONS: [&str; 11] = [
     "docs/tasks/delete.md",
 ];
 
-/// These pages share one backup.
-const BACKUPS: [&str; 5] = [
-    "docs/tasks/back-up.md",
-    "docs/tasks/schedule-backups.md",
-    "docs/tasks/check-backups.md",
-    "docs/tasks/restore-new.md",
-    "docs/reference/backups.md",
-];
-
 #[test]
 #[ignore = "needs the local cluster: cargo xtask test --all"]
 fn every_command_of_the_operations_pages_works() -> Result<()> {
@@ -47,7 +38,10 @@ fn every_command_of_the_backup_pages_works() -> Result<()> {
     let scenario = Scenario::under("backup-page", Rules::for_ensembles(&[3, 3]))?;
     document::run_commands(&scenario, &["kubectl apply -f examples/quickstart.yaml".to_owned()])?;
     Ensemble::existing(&scenario, "quickstart").wait_until_ready()?;
-    BACKUPS.iter().try_for_each(|page| document::run(&scenario, page))
+    // These pages share one backup.
+    document::run(&scenario, "docs/tasks/back-up.md")?;
+    document::run_section(&scenario, "docs/tasks/restore-new.md", "## Restore into a new ensemble")?;
+    document::run(&scenario, "docs/reference/backups.md")
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::exit::{Exit, sentence};
 use crate::reach::ConnectOptions;
 use crate::reach::cluster::Cluster;
 
-const COPY_IT: &str = "copy it as docs/tasks/restore-subtree.md shows, and name the copy";
+const COPY_IT: &str = "copy it as docs/tasks/restore.md#look-into-a-backup shows, and name the copy";
 
 /// An archive that this process can open.
 pub struct Located {

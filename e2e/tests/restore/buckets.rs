@@ -17,7 +17,7 @@ use zke_kit::wait::wait_for;
 
 use crate::restore::{backup, expect, restore, text, zke};
 
-const LOST_CLUSTER: &str = "docs/tasks/restore-cluster.md";
+const LOST_CLUSTER: &str = "docs/tasks/restore-new.md";
 
 /// Creates the Secret `name` with this secret key, and returns a destination that uses it.
 pub fn destination(scenario: &Scenario, store: &Store, name: &str, key: &str) -> Result<Value> {
@@ -80,7 +80,7 @@ fn a_secured_ensemble_is_restored_from_the_bucket_after_its_namespace_was_delete
 
     run_commands(&new, &["kubectl delete namespace lost-namespace --timeout=5m".to_owned()])?;
     ensure!(!listed(&new, &store)?.is_empty(), "the backup was deleted with its namespace");
-    follow(&new, &store, folder.path(), part("## Restore")?)?;
+    follow(&new, &store, folder.path(), part("## Restore without manifests")?)?;
 
     ensure!(zke(&new, "--zk-user app get /orders")?.trim() == "paid");
     ensure!(credentials(&new)? == old_credentials, "applications need new files");

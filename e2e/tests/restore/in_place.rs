@@ -9,6 +9,7 @@ use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use zke_e2e::backups::{claim, on_claim, why};
 use zke_e2e::cgroup::processes;
+use zke_e2e::document::run_section;
 use zke_e2e::ensemble::{Ensemble, READY_LIMIT, uids};
 use zke_e2e::rules::{Rules, SMALL_MIB};
 use zke_e2e::scenario::{Scenario, python_pod_spec};
@@ -50,8 +51,9 @@ fn from(backup: &str) -> Value {
 fn every_command_of_the_restore_pages_works() -> Result<()> {
     let scenario = Scenario::under("restore-pages", rules(1))?;
     Ensemble::create(&scenario, "quickstart", 1)?;
-    let pages = ["docs/tasks/back-up.md", "docs/tasks/restore.md", "docs/tasks/restore-subtree.md"];
-    pages.iter().try_for_each(|page| zke_e2e::document::run(&scenario, page))
+    run_section(&scenario, "docs/tasks/back-up.md", "## Make a backup")?;
+    run_section(&scenario, "docs/tasks/restore.md", "## Restore in place")?;
+    run_section(&scenario, "docs/tasks/restore.md", "## Restore one subtree")
 }
 
 #[test]

@@ -8,6 +8,7 @@ use zke_e2e::ensemble::{Ensemble, READY_LIMIT, manifest};
 use zke_e2e::network::HOST;
 use zke_e2e::rules::Rules;
 use zke_e2e::scenario::Scenario;
+use zke_kit::document::section;
 use zke_kit::stores::{SECRET_KEY, Store};
 use zke_kit::wait::wait_for;
 
@@ -28,8 +29,10 @@ fn the_history_shows_who_deleted_a_subtree_and_one_command_puts_it_back() -> Res
     run(&scenario, "docs/tasks/tls.md")?;
     follow(&read(&scenario, "docs/tasks/buckets.md")?)?;
 
-    let page = read(&scenario, "docs/tasks/restore-moment.md")?;
-    let (accident, repair) = page.split_once("## Put it back").context("the page has no repair")?;
+    let page = read(&scenario, "docs/tasks/restore.md")?;
+    let heading = "## Restore to a moment: point-in-time recovery (PITR)";
+    let part = section(&page, heading).context("find the section")?;
+    let (accident, repair) = part.split_once("### Put it back").context("the page has no repair")?;
     let (accident, search) = accident.split_once("When the archiver has").context("the page has no pause")?;
     follow(accident)?;
     archived(&scenario, "nightly")?;

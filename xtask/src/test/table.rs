@@ -240,8 +240,8 @@ stages! {
             server/daemon/src/monitoring/metrics cli/src/observe cli/src/reach cli/src/backups cli/tests/zke
             e2e/tests/documents e2e/tests/backup e2e/tests/monitoring docs/getting-started/first-ensemble
             docs/reference/backups docs/reference/cli docs/runbook docs/tasks/back-up docs/tasks/certificates
-            docs/tasks/check-backups docs/tasks/delete docs/tasks/hibernate docs/tasks/monitor docs/tasks/operator
-            docs/tasks/restarts docs/tasks/restore-new docs/tasks/revert docs/tasks/scale docs/tasks/schedule-backups
+            docs/tasks/delete docs/tasks/hibernate docs/tasks/monitor docs/tasks/operator
+            docs/tasks/restarts docs/tasks/restore-new docs/tasks/revert docs/tasks/scale
             docs/tasks/troubleshoot docs/tasks/pod-not-ready docs/tasks/update",
         ignored: &["e2e::documents::", "cli::zke::", "e2e::backup::", "e2e::monitoring::"],
         work: |run| run.on_cluster(ENSEMBLES_AT_A_TIME),

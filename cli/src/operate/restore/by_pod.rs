@@ -78,7 +78,7 @@ pub async fn subtree(
     let source = Source::of(target, ensemble, asked).await?;
     let options = options.iter().copied().chain(["--token", token, "--socket", SOCKET]).map(str::to_owned);
     let alternative = "Use `zke export PATH --backup ARCHIVE > FILE` and `zke import FILE` instead. If the archive is on a \
-        claim, first copy it as docs/tasks/restore-subtree.md shows"
+        claim, first copy it as docs/tasks/restore.md#look-into-a-backup shows"
         .to_owned();
     let task = Task { alternative, ..source.task("restore", asked, options, Use::Socket) };
     volumes::at_a_member(target, ensemble, &task, "restoring the subtree").await

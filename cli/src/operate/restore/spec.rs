@@ -61,7 +61,7 @@ impl<'a> Draft<'a> {
             draft.spec = default_spec(&sources.backup);
             draft.losses.push(
                 "the backup has no spec, and its ZkEnsemble was not found: the default spec has no TLS, users and image.pullSecrets. \
-                 If you need them, write the ZkEnsemble yourself, as in docs/tasks/restore-new.md".to_owned(),
+                 If you need them, write the ZkEnsemble yourself, as in docs/tasks/restore-new.md#restore-into-a-new-ensemble".to_owned(),
             );
             draft
                 .obstacles
@@ -91,7 +91,7 @@ impl<'a> Draft<'a> {
         let Some(services) = services else {
             return self.obstacles.push(
                 "you may not list the Services, so the pods' labels could send clients of the original to the copy: \
-                 ask for list on services, or write the ZkEnsemble yourself, as in docs/tasks/restore-new.md"
+                 ask for list on services, or write the ZkEnsemble yourself, as in docs/tasks/restore-new.md#restore-into-a-new-ensemble"
                     .to_owned(),
             );
         };
