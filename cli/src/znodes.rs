@@ -53,10 +53,18 @@ pub enum Command {
     /// Find the largest subtrees
     Du(read::Du),
     /// List the znodes that are missing, added or changed since a backup or a past moment
+    ///
+    /// This compares data and ACLs, and leaves out ephemeral nodes and /zookeeper. It fails if you may not read one of the
+    /// live znodes. Differences do not change the exit code.
+    ///
+    /// In JSON, each difference has path, change, dataChanged and aclChanged. Its fields backup and live hold the znode of
+    /// each side, in the format of an export.
     Diff(diff::Diff),
     /// List who changed a znode and when, from the archived log
     History(history::History),
     /// Print the changes of a znode as they happen
+    ///
+    /// In JSON, each change is one line. Apache ZooKeeper must have version 3.6 or later.
     Watch(watch::Watch),
     /// Create a znode, also a sequential, ephemeral, container or TTL node
     Create(create::Create),
@@ -66,13 +74,27 @@ pub enum Command {
     #[command(alias = "delete")]
     Rm(rm::Rm),
     /// Copy a znode, or a subtree with -r, with its ACLs and without ephemeral nodes
+    ///
+    /// This works like an export and an import. See zke export --help and zke import --help for their limits.
     #[command(alias = "copy")]
     Cp(transfer::Cp),
     /// Print a subtree as JSON, or as YAML with -o yaml, without ephemeral nodes
     ///
     /// The znodes are read one after the other. For a consistent copy of an ensemble that is in use, run zke backup.
+    ///
+    /// An export has only data and ACLs. It has no versions, no times and no counters for sequential names. Containers and
+    /// TTL nodes become ordinary znodes. An export of / leaves out /zookeeper.
+    ///
+    /// The whole subtree is held in memory. Plan for 2.5 times the size of the file.
     Export(export::Export),
     /// Create the znodes of a file that zke export has written
+    ///
+    /// A znode without acl in the file is created open to everybody. The root znode / itself is never changed.
+    ///
+    /// The file must have one JSON or YAML document, in UTF-8, or in UTF-16 with a byte order mark. YAML turns each line
+    /// break in a text into LF. For CRLF, write \r\n in a quoted string.
+    ///
+    /// The whole subtree is held in memory. Plan for 2.5 times the size of the file.
     Import(transfer::Import),
     /// Show or replace the ACLs of znodes
     #[command(subcommand)]

@@ -10,6 +10,7 @@ mod jobs;
 mod moments;
 mod on_call;
 mod proxy;
+mod reference;
 mod released;
 mod secrets;
 mod servers;

@@ -33,6 +33,8 @@ pub struct Filter {
     #[arg(long)]
     all: bool,
     /// Show the user, ephemeral nodes, watches and past connections of this session, for example 0x1a2b
+    ///
+    /// In JSON, the user, the ephemeral nodes and the watches are in details.
     #[arg(long, value_name = "ID", value_parser = session_id)]
     session: Option<u64>,
     /// Show only this client: an address, or in Kubernetes the name of a pod

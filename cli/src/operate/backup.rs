@@ -29,6 +29,9 @@ pub struct Backup {
     pub named: EnsembleName,
     /// A volume claim, pvc://CLAIM/FOLDER, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX [default: that of the schedule or the last backup].
     /// Outside Kubernetes: a directory or a URL
+    ///
+    /// If the schedule encrypts its backups, this backup gets the same key, unless you add --encryption-secret or
+    /// --no-encryption.
     #[arg(long, value_name = "CLAIM|DIR|URL")]
     to: Option<String>,
     /// The name of the backup [default: derived from the current time]

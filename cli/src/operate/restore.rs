@@ -44,6 +44,12 @@ pub struct Restore {
     backup: Option<String>,
     /// Restore the newest backup, and the archived log after it. BACKUP is then a destination [default: that of the
     /// schedule or the last backup]
+    ///
+    /// If a damaged or doubtful file could be a newer backup, the command fails instead of using an older one. Without a
+    /// destination, it also fails if the last ZkBackup is newer, and is not at the destination of the schedule.
+    ///
+    /// For the backup without the log, add --until backup. With --in-place or --path, the command asks you for --until,
+    /// because the log would repeat the mistake that you want to undo.
     #[arg(long)]
     latest: bool,
     /// Replay the archived log to this moment: a time with its zone, '10m ago', a zxid, 'before ZXID' or latest. With
@@ -94,6 +100,13 @@ fn end(text: &str) -> Result<End, String> {
 #[cfg_attr(test, derive(Default))]
 struct NewEnsemble {
     /// The name of the new ZkEnsemble. It gets the spec of the ensemble that was backed up
+    ///
+    /// That spec names the Secrets and the ServiceAccount of the original, so do not delete them. spec.services is not
+    /// copied.
+    ///
+    /// If the original ZkEnsemble still exists, its tls and auth are used if they are stricter now. The copy must not get
+    /// the clients of the original. So it does not get the labels by which a Service would select its pods, or a
+    /// certificate that is not valid for its name.
     #[arg(long, value_name = "NAME", group = "mode")]
     to: Option<String>,
     /// The number of members of the new ensemble
@@ -106,6 +119,8 @@ struct NewEnsemble {
     #[arg(long, value_name = "NAME")]
     storage_class: Option<String>,
     /// Continue without the parts of TLS and authentication that are missing
+    ///
+    /// If no spec is known at all, the new ensemble then has neither TLS nor users.
     #[arg(long)]
     accept_insecure: bool,
 }
@@ -118,6 +133,9 @@ struct InPlace {
     #[arg(long, group = "mode")]
     in_place: bool,
     /// The destination of the safety backup [default: that of the backup]
+    ///
+    /// By default, it also has the same encryption. You must give this option if you restore the backup of another
+    /// ensemble. If it names a URL, the options for the bucket apply only to that URL.
     #[arg(long, value_name = "CLAIM|URL")]
     safety_backup_to: Option<String>,
     /// Do not back up the present data. It cannot be brought back

@@ -22,6 +22,9 @@ use crate::reach::session::{Session, refused};
 #[derive(Subcommand)]
 pub enum Command {
     /// Set limits for a subtree. Its other limits stay
+    ///
+    /// You cannot set a quota inside a subtree that already has one, or above one. In a size, 1K is 1,000 bytes and 1Ki is
+    /// 1,024 bytes.
     Set {
         /// The root of the subtree
         #[arg(value_parser = quota_root)]

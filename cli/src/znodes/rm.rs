@@ -36,12 +36,23 @@ pub struct Rm {
     #[arg(value_parser = path_to_change)]
     path: String,
     /// Also delete all descendants of the znode
+    ///
+    /// If clients create znodes in the subtree meanwhile, these and their parents stay, and the exit code is 7.
     #[arg(short, short_alias = 'R', long)]
     recursive: bool,
     /// Keep the znode, and delete its children. A child stays with its subtree if that has an ephemeral node
+    ///
+    /// A child also stays if its subtree changes while the command runs. A subtree is deleted atomically if its paths
+    /// together have at most 64 KiB.
     #[arg(long, requires = "recursive")]
     children: bool,
     /// Like --children, and a child also stays unless it is certain that no node in its subtree was created, written or deleted within this time, such as 7d
+    ///
+    /// This keeps locks and queues that were used recently, even if they are empty now. The clock of your machine
+    /// determines the present time.
+    ///
+    /// If the age of a subtree cannot be determined, it stays and is listed as unproven. The exit code is still 0. In JSON,
+    /// unproven counts these subtrees, unprovenChildren names them, and spared counts all children that stay.
     #[arg(long, value_name = "AGE", value_parser = duration, requires = "recursive")]
     older_than: Option<Duration>,
     /// Succeed if the znode does not exist

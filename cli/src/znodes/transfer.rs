@@ -55,12 +55,27 @@ pub struct Cp {
 #[derive(Args)]
 struct Rules {
     /// Replace the data and ACLs of znodes that exist. Otherwise nothing is written if any of them exists
+    ///
+    /// Use this to finish an interrupted copy. If that copy has created an ACL that locks you out, log in as a user that
+    /// the ACL allows.
+    ///
+    /// The data and the ACL are replaced in separate writes. A hostile client can interfere if it may change the old znode
+    /// or its parent. If you do not trust all clients, restrict these ACLs first.
     #[arg(long)]
     overwrite: bool,
     /// Ignore the ACLs of the source: new znodes are open to everybody
     #[arg(long)]
     no_acl: bool,
     /// Do not raise the counters for sequential names: new names may then sort before the copied ones
+    ///
+    /// They may also exist already. Without this option, a new sequential znode sorts after the copied ones. The numbers of
+    /// deleted znodes above the highest copied one can be used again.
+    ///
+    /// To raise a counter, the command creates and deletes the child zke-counter, which fires watches. It refuses the copy
+    /// if it would have to skip more than 1,000,000 numbers in total.
+    ///
+    /// The last ten digits of a name count as its number, unless they look like a time or an id. That applies from
+    /// 1,000,000,000, and at the end of a longer hexadecimal word from 1,000,000.
     #[arg(long)]
     no_counters: bool,
     /// Only count the znodes, and check sizes, permissions, ACLs, parents and hard quotas

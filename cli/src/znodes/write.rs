@@ -27,6 +27,8 @@ pub struct Set {
     #[arg(required_unless_present = "file", allow_negative_numbers = true)]
     data: Option<String>,
     /// Read the data from this file, or from standard input with -
+    ///
+    /// The limit is 64 MiB. The servers accept only as much as their jute.maxbuffer, about 1 MiB by default.
     #[arg(short, long, conflicts_with = "data")]
     file: Option<PathBuf>,
     /// Also create missing parents, which are open to everybody

@@ -39,8 +39,13 @@ pub enum Command {
     /// Copy the log of an ensemble to the destination of its backups, continuously, so that any moment can be restored
     ArchiveLog(archive_log::ArchiveLog),
     /// Read an archive, or the data directory of an Apache ZooKeeper server, from end to end
+    ///
+    /// The report says what a restore of the archive needs. volumeBytesMin is the least free space on a member's volume,
+    /// and memoryBytes estimates the memory for the tree. With --load, it also has loaded.nodes and loaded.seconds.
     Verify(verify::Verify),
     /// Find the latest backup of a ZkEnsemble in a folder or a bucket
+    ///
+    /// In the report, latest.found says whether there is a backup, and artifact describes its file.
     Latest(latest::Latest),
     /// Write the tree of a past moment to an archive, from a backup and the archived log
     Replay(replay::Replay),
@@ -70,6 +75,8 @@ pub enum Command {
     #[command(hide = true)]
     EndSession(end_session::EndSession),
     /// Print one line of JSON for each backup in a folder or a bucket, the oldest first
+    ///
+    /// If a backup is damaged or unreadable, its line has the field flaw.
     List(list::List),
     /// Count the backups at a destination that a ZkBackupSchedule does not manage
     #[command(hide = true)]

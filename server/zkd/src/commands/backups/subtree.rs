@@ -31,6 +31,8 @@ pub struct Subtree {
     #[arg(long)]
     overwrite: bool,
     /// Print the paths of the subtree that would be created or overwritten, and change nothing
+    ///
+    /// This does not check quotas, so the real restore can still fail on a quota.
     #[arg(long)]
     dry_run: bool,
 }
