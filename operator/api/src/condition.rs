@@ -1,44 +1,48 @@
 //! The conditions of our kinds, in the form that kstatus, Flux, Argo CD and `kubectl wait` understand.
 //!
-//! `Reconciling`, `Stalled`, `Degraded`, `Failing`, `DeletionPending`, `OperatorConflict`, `MajorityColocated`,
-//! `LowOnSpace` and `RebuildAtRisk` exist only while they are true. The others stay when they are false.
+//! The doc comments of a ZkEnsemble's conditions are their rows in docs/reference/conditions.md. Those of other kinds
+//! begin with "On a".
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-/// The present generation is fully applied: every member is a voter, in sync and accepts clients.
+/// The spec is fully applied: every member votes, is in sync and accepts clients.
 pub const READY: &str = "Ready";
-/// There is a leader, and a quorum accepts clients.
+/// There is a leader, and a quorum accepts clients. `Unknown` if the operator cannot check this.
 pub const AVAILABLE: &str = "Available";
-/// The operator works towards the spec.
+/// The operator is changing the ensemble to match its spec. Absent when false.
 pub const RECONCILING: &str = "Reconciling";
-/// The operator cannot continue without help; the message says what to do.
+/// The operator cannot continue without your help. Absent when false.
 pub const STALLED: &str = "Stalled";
-/// A quorum serves, but some members do not accept clients.
+/// A quorum accepts clients, but some members do not. Absent when false.
 pub const DEGRADED: &str = "Degraded";
 /// The ensemble has accepted clients. This never becomes false again.
 pub const INITIALIZED: &str = "Initialized";
-/// The membership can be changed now. If false, the reason names the obstacle.
+/// No operation is running or waiting, and all voters are in sync. If false, the reason names the obstacle. Some
+/// reasons, such as `UpdatePending`, do not delay scaling.
 pub const CHANGE_ALLOWED: &str = "ChangeAllowed";
 /// The last backup that ended was successful. Exists only after a backup of the ensemble has ended.
 pub const BACKUP_HEALTHY: &str = "BackupHealthy";
-/// The PodMonitor matches the spec. Exists only if the spec enables the PodMonitor.
+/// The [PodMonitor](docs/tasks/monitor.md) matches the spec. Exists only if the spec enables the PodMonitor.
 pub const MONITORED: &str = "Monitored";
-/// The members use the users and certificates that the spec names. Exists only with `spec.auth` or client TLS.
+/// The members use the current [users and certificates](docs/tasks/users.md). Exists only with `spec.auth` or client
+/// TLS.
 pub const ACCESS_READY: &str = "AccessReady";
-/// The rules of the operator's version refuse a setting that the members may accept. Absent when false.
+/// A setting looks wrong, but the operator cannot be sure, and applies it. Absent when false.
 pub const SETTING_IN_DOUBT: &str = "SettingInDoubt";
-/// Another release of the operator manages the same ensemble.
+/// Another Helm release of the operator manages the same ensemble. Absent when false.
 pub const OPERATOR_CONFLICT: &str = "OperatorConflict";
-/// One node, or one zone of several, holds a majority of the members.
+/// One node, or one zone of several, holds a majority of the members. Absent when false, and for a single member.
 pub const MAJORITY_COLOCATED: &str = "MajorityColocated";
-/// The tree has filled, or nearly filled, its share of the memory or the volume of a member.
+/// The tree has filled at least 80 % of its [share](docs/reference/sizing.md) of a member's memory or volume. Absent
+/// when false.
 pub const LOW_ON_SPACE: &str = "LowOnSpace";
-/// A rebuild from the present manifests would fail, or may bring back less than the backups have.
+/// [Disaster recovery](docs/tasks/restore-latest.md#what-can-be-lost) from the present manifests would fail, or may
+/// bring back less than the backups have. The ensemble stays `Ready`. Absent when false.
 pub const REBUILD_AT_RISK: &str = "RebuildAtRisk";
 
-/// On a schedule: its last backup failed, or a slot was missed, and no backup has succeeded since.
+/// On a schedule: its last backup failed, or a slot was missed, and no backup has succeeded since. Absent when false.
 pub const FAILING: &str = "Failing";
-/// On a schedule: some backups are kept only by the settings from before a recent change of the spec.
+/// On a schedule: some backups are kept only by the settings from before a recent change of the spec. Absent when false.
 pub const DELETION_PENDING: &str = "DeletionPending";
 /// On a schedule with `spec.verify`: the tree of the last verified backup could be loaded.
 pub const VERIFIED: &str = "Verified";

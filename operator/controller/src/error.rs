@@ -145,27 +145,62 @@ impl Error {
     /// The CamelCase reason for conditions, events and metrics.
     pub fn reason(&self) -> &'static str {
         match self {
+            // Reason `KubernetesUnavailable`: Calls to the API server have failed for more than a minute.
             Self::Kubernetes { .. } if self.kind() == Kind::Temporary => "KubernetesUnavailable",
+            // Reason `KubernetesRefused`: The operator cannot write or read an object, for example because of a quota,
+            // a policy or its role.
             Self::Kubernetes { .. } => "KubernetesRefused",
+            // Reason `Invalid`: This version of the operator cannot read the ZkEnsemble. The members keep running.
             Self::Invalid(_) => "Invalid",
+            // Reason `SpecUnusable`: A value of the spec cannot work, for example an unknown time zone.
             Self::Spec(_) => "SpecUnusable",
+            // Reason `WaitingForUpgradeBackup`: An upgrade waits for
+            // [its backup](docs/reference/backups.md#the-backup-before-an-upgrade).
             Self::UpgradeWaits(_) => "WaitingForUpgradeBackup",
+            // Reason `UpgradeBackupFailed`: The
+            // [backup before an upgrade](docs/reference/backups.md#the-backup-before-an-upgrade) has failed, or has no
+            // destination. Correct the cause, and delete the failed ZkBackup.
             Self::UpgradeHeld(_) => "UpgradeBackupFailed",
+            // Reason `WaitingForDeletion`: An object of a deleted ZkEnsemble of this name still exists. A finalizer may
+            // block it.
             Self::Predecessor { .. } => "WaitingForDeletion",
+            // Reason `OwnerDeleted`: The ZkEnsemble was deleted while the operator was working on it.
             Self::OwnerDeleted { .. } => "OwnerDeleted",
+            // Reason `NameTaken`: Another object [has a name](docs/tasks/troubleshoot.md#a-name-is-taken) that the
+            // ensemble needs.
             Self::NameTaken { .. } | Self::ForeignClaim { .. } | Self::SecretTaken { .. } => "NameTaken",
+            // Reason `AccessSourceUnusable`: A Secret that `spec.auth` or `spec.tls.client` names is missing or wrong.
+            // The members keep using its last valid content, except that the super user is revoked. To revoke the users
+            // of a Secret, remove it from the spec.
             Self::Source { .. } => "AccessSourceUnusable",
+            // Reason `WaitingForCertificate`: The operator creates no pod until the certificate of `spec.tls.client`
+            // exists.
             Self::NoCertificate(_) => "WaitingForCertificate",
+            // Reason `SecretUnusable`: One of the ensemble's own Secrets lacks its certificate or its key.
             Self::Secret { .. } => "SecretUnusable",
+            // Reason `CASecretUnusable`: The Secret with [your own CA](docs/tasks/certificates.md#use-your-own-ca) is
+            // missing or wrong. The members get no new certificates, and you cannot add members.
             Self::CaSecret { .. } => "CASecretUnusable",
+            // Reason `TemplateOverridden`: Something, probably a webhook, has undone the operator's rollback of the
+            // StatefulSet.
             Self::TemplateOverridden { .. } => "TemplateOverridden",
+            // Reason `CertificateFailed`: The operator cannot create or use a certificate.
             Self::Certificate(_) | Self::Identity(_) => "CertificateFailed",
+            // Reason `MemberRefused`, `MemberSilent`: A member has refused or not answered the operator's calls for
+            // more than a minute. Read its log.
             Self::Refused { .. } => "MemberRefused",
             Self::Silent { .. } => "MemberSilent",
+            // Reason `EvictionRefused`: A member has to restart, but a PodDisruptionBudget forbids its eviction.
             Self::Budget { .. } => "EvictionRefused",
+            // Reason `ArchiveGone`: The backup to restore has been deleted. Name another one in `spec.bootstrap`.
             Self::ArchiveGone { .. } => "ArchiveGone",
+            // Reason `LeaseLost`: Another replica of the operator takes over.
             Self::LeaseLost => "LeaseLost",
+            // Reason `ObservationOutdated`: The operator has skipped a step, because the API server or the leader was
+            // slow.
             Self::ObservationOutdated => "ObservationOutdated",
+            // Reason `InternalError`: Because of a bug, the operator neither changes nor repairs this ensemble. Revert
+            // your last change.
             Self::Panic(_) => "InternalError",
         }
     }

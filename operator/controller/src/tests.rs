@@ -1,6 +1,7 @@
 //! Tests that concern the whole operator, and the parser for the manifests of all tests.
 
 mod argo_cd;
+pub mod docs;
 pub mod fields;
 mod released;
 

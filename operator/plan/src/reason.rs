@@ -1,4 +1,6 @@
 //! The reasons for waiting, with their text for a condition.
+//!
+//! The doc comment of a variant whose name is a condition's reason is its row in docs/reference/conditions.md.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,123 +10,147 @@ use crate::{EnsembleId, Fault, Hold};
 /// The reason why the plan waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// `spec.suspend` is set.
+    /// `spec.suspend` is true, so the operator applies no changes.
     Suspended,
-    /// `spec.hibernate` is set, and no pod is left.
+    /// `spec.hibernate` is true. No member runs, and all volumes are kept.
     Hibernated,
-    /// `spec.hibernate` is set, and some pods have not ended yet.
+    /// The ensemble is about to hibernate, and some pods have not ended yet.
     PodsEnding,
-    /// The admin API of these members does not answer yet.
+    /// Some members do not answer yet, for example because [a pod cannot start](docs/tasks/pod-not-ready.md) or
+    /// [a node has failed](docs/reference/failures.md#a-node-fails).
     PodsPending { ordinals: Vec<u32> },
-    /// No leader has answered.
+    /// The members have not elected a leader yet. If this lasts, allow TCP port 2888 between them.
     NoLeader,
-    /// The leader's membership is older than the end of the last operation.
+    /// The leader has an older list of members than the operator, for example because you have restored volumes from
+    /// snapshots. The other volumes may hold newer data.
     MembershipOutdated,
-    /// New members have not caught up yet.
+    /// New members are still copying the data.
     CatchingUp { ordinals: Vec<u32> },
-    /// These members are not in sync, and the membership can change only when they are.
+    /// Some members are not in sync with the leader, so the operator cannot add or remove members.
     NotInSync { ordinals: Vec<u32> },
-    /// The PodDisruptionBudget's controller has not yet observed the new value.
+    /// Kubernetes has not yet processed the operator's change to the PodDisruptionBudget.
     BudgetPending,
-    /// The disk and the leader's membership disagree about whether the disk is a member.
+    /// The leader and a volume disagree about whether that volume is part of the ensemble. If you have restored the
+    /// other volumes from snapshots, keep a copy of this one: it may hold newer writes.
     MembershipUnclear { ordinal: u32 },
-    /// A disk or claim belongs to another ensemble.
+    /// A volume has the data of another ensemble. After a recovery, read
+    /// [If the old majority returns](docs/tasks/recover.md#if-the-old-majority-returns) before you delete a PVC. During
+    /// a restore or an import, read [Restore](docs/tasks/restore-new.md).
     IdentityConflict { ordinal: u32, found: EnsembleId, expected: Option<EnsembleId> },
     /// A majority of an ensemble from before a recovery has returned. `ordinals` omits the survivor of a recovery that
     /// is in progress.
     FormerMajority { ordinals: Vec<u32>, found: EnsembleId },
-    /// The first voter's disk was lost before any client was served.
+    /// The first member lost its volume before any client was served, so no data is lost.
     SeedLost,
-    /// According to the claims the ensemble has served clients, but every disk is blank.
+    /// The ensemble has served clients before, but all its volumes are empty.
     DataLost,
     /// The member is replaced after its fault has lasted for `replace_after`. If that is `None`, only a user can start
     /// the replacement.
     Faulty { ordinal: u32, fault: Fault, replace_after: Option<Duration> },
-    /// These members have lost their disks, and the others are not a majority.
+    /// So many members have lost their volumes that the others are no majority. If the volumes cannot return,
+    /// [recover](docs/tasks/recover.md) the ensemble or
+    /// [restore a backup](docs/reference/restores.md#without-a-majority).
     DisksLost { ordinals: Vec<u32> },
-    /// These members are needed for a majority, but are restored copies, and a voter does not answer.
+    /// A voter is missing, and members that are needed for a majority
+    /// [may have older copies](docs/tasks/replace-disk.md#a-volume-from-a-snapshot) of their volumes.
     VolumesRestored { ordinals: Vec<u32> },
-    /// All members are up, but have elected no leader for too long.
+    /// All members run, but they have elected no leader within `spec.progressDeadlineSeconds`.
     NoMajority,
-    /// The disk was removed from the ensemble earlier, and there is no leader that could let it join again.
+    /// A volume is from a member that was removed earlier, and the volumes with the current data are missing.
     DiskRetired { ordinal: u32 },
-    /// A claim has to be replaced and its volume kept, but the operator may not change volumes.
+    /// The operator has to replace a PVC, but has [no permission](docs/tasks/replace-disk.md#special-cases) to keep its
+    /// volume.
     VolumeNotKept { ordinal: u32 },
-    /// No claim is replaced, because the storage class does not exist and a new claim would get no volume.
+    /// The StorageClass in `spec.storage` does not exist, so the operator replaces no volume.
     StorageClassMissing,
-    /// A recovery waits for these members: they do not answer, and are not known to be lost.
+    /// A recovery or a restore waits for members that do not answer. Bring them back, or
+    /// [declare them lost](docs/tasks/recover.md#give-your-consent).
     MembersNotFenced { ordinals: Vec<u32> },
-    /// A recovery has found no surviving disk.
+    /// A [recovery](docs/tasks/recover.md) has found no member with data from which to continue.
     NoSurvivor,
-    /// A member runs this version, or the spec asks for it, and the operator does not support it.
+    /// The version of `zkd` is [too old](docs/tasks/upgrade.md#from-an-older-release) for this operator, which
+    /// therefore repairs no member.
     VersionTooOld { version: String },
-    /// A recovery is not needed, because a majority has its data.
+    /// The operator does not carry out your ZkRecovery, because a majority still has its data.
     MajorityIntact,
-    /// Healthy members have an outdated template, and may not restart now.
+    /// Members must restart, but the [update policy](docs/tasks/restarts.md) does not allow that yet.
     UpdatePending(Hold),
     /// The node has not resized this pod, and the member may not restart now.
     ResizeFailed { ordinal: u32, hold: Hold },
-    /// The node has not applied the new CPU and memory of this pod yet.
+    /// A node has not yet applied the new CPU and memory to a member's pod.
     Resizing { ordinal: u32 },
-    /// The claims of these members are being deleted, and the volumes remain only as long as the pods do.
+    /// PVCs that members use are [marked for deletion](docs/tasks/troubleshoot.md#a-claim-is-marked-for-deletion). Do
+    /// not restart these pods: Kubernetes may then delete their volumes.
     ClaimsBeingDeleted { ordinals: Vec<u32> },
-    /// The claims of these members have the phase `Lost`, and their data remains only as long as the pods do.
+    /// PVCs have the phase `Lost`. Do not restart their pods, because a new pod could not read the data. See
+    /// [A PVC is marked for deletion](docs/tasks/troubleshoot.md#a-claim-is-marked-for-deletion).
     ClaimsLost { ordinals: Vec<u32> },
-    /// The spec names initial data, but kept claims hold other data.
+    /// `spec.bootstrap` names the initial data, but the PVCs already exist and hold other data.
     VolumesInTheWay { ordinals: Vec<u32> },
-    /// These volumes do not have the size or the attributes of the spec yet.
+    /// The volumes do not have the [size or the attributes](docs/tasks/volumes.md#size-and-speed) of the spec yet.
     VolumesChanging { ordinals: Vec<u32> },
-    /// The archive to be restored, or the ZooKeeper files to be imported, are being checked.
+    /// The operator checks the data that `spec.bootstrap` names. An import also waits until ZooKeeper has stopped.
     ArchivePending,
-    /// The archive or the ZooKeeper files cannot be used.
+    /// The data that `spec.bootstrap` names [cannot be used](docs/tasks/restore-new.md#if-it-does-not-work), or it is
+    /// unclear which backup is the [latest](docs/tasks/restore-latest.md#if-it-does-not-work).
     ArchiveRefused,
-    /// A Job looks for backups of an ensemble that would start empty.
+    /// Before an empty start, a Job looks for
+    /// [backups of this ensemble](docs/tasks/restore-latest.md#without-bootstrap).
     SearchingBackups,
-    /// An ensemble without initial data has backups, or their destination cannot be listed.
+    /// A new ensemble [would start empty](docs/tasks/restore-latest.md#without-bootstrap), but it has backups, or their
+    /// destination cannot be listed.
     EmptyStartRefused,
-    /// The data is being written to the first member's disk.
+    /// The operator copies the data of `spec.bootstrap` or of a [ZkRestore](docs/reference/restores.md) to a member.
     Restoring,
-    /// The data is good, but could not be written to the disk.
+    /// The data of `spec.bootstrap` or of a [ZkRestore](docs/reference/restores.md#if-the-archive-is-lost-after-step-4)
+    /// could not be written to the first member's volume. The volume may be too small.
     RestoreFailed,
-    /// A restore in place waits for the pod of its safety backup, while clients are served.
+    /// A restore waits for the pod of its [safety backup](docs/reference/restores.md#the-safety-backup). Clients are
+    /// still served.
     SafetyBackupStarting,
-    /// A restore in place waits for its safety backup.
+    /// A restore makes its [safety backup](docs/reference/restores.md#the-safety-backup). No client is served.
     SafetyBackupPending,
     /// A restore in place writes the archive to the first disk.
     ReplacingData,
     /// A restore in place has recorded the new id, and its Job has failed.
     ReplacingDataFailed,
-    /// After the import, ZooKeeper's files have changed, are in use, or cannot be read.
+    /// ZooKeeper [may have newer data](docs/tasks/migrate-kubernetes.md#if-zookeeper-runs-again-during-the-move) than
+    /// the ensemble has imported, so no client is accepted.
     SourceChanged,
-    /// Jobs read the claims of the chart.
+    /// Jobs check the chart's PVCs for the move to the operator.
     MoveChecking,
-    /// All checks for a move from the chart have passed, and the spec asks only for the checks.
+    /// All checks for the [move to the operator](docs/reference/move-to-operator.md) have passed. The chart's members
+    /// still serve.
     ReadyToMove,
-    /// A check for a move from the chart has failed, so its members are not stopped.
+    /// A [check before the move](docs/reference/move-to-operator.md#refusals) to the operator has failed, so no member
+    /// is stopped.
     MoveRefused,
-    /// The new claims of these members have data, and so may the claims of the chart.
+    /// Both the chart's PVCs and the operator's may have data, for example after a rollback to an old chart.
     MoveAmbiguous { ordinals: Vec<u32> },
-    /// The volumes for a move are not ready, so the members of the chart still run.
+    /// The move to the operator waits for its new volumes. The chart's members still serve.
     MovePreparing,
-    /// The members of the chart have not ended yet.
+    /// The move to the operator waits for the chart's members to stop.
     ChartStopping,
-    /// A move cannot continue after the members of the chart have stopped.
+    /// The move to the operator cannot read enough of the chart's PVCs, and no client is served. You can still
+    /// [give up](docs/reference/move-to-operator.md#give-up).
     MoveInterrupted,
-    /// The claims of the chart are being sealed.
+    /// The move to the operator marks the chart's old PVCs as outdated. You can no longer give up.
     Sealing,
-    /// Too few claims of the chart could be sealed.
+    /// The move to the operator could not mark enough of the chart's PVCs as outdated. No client is served.
     SealFailed,
-    /// The StatefulSet does not have the present pod template yet, or its controller has not observed it.
+    /// Kubernetes has not yet processed the operator's change to the StatefulSet.
     TemplatePending,
-    /// The pod was replaced, and its member is not back yet.
+    /// A member is restarting with new settings, and the operator waits until it is ready.
     Renewing { ordinal: u32 },
-    /// The template of the spec failed on the first member, and the last good one was restored.
+    /// The first updated member did not become ready, so the operator has
+    /// [rolled it back](docs/tasks/revert.md#when-an-update-fails).
     CanaryFailed,
-    /// Kubernetes would refuse the next pod of a member.
+    /// Kubernetes [would refuse](docs/tasks/update.md#checks-before-a-member-stops) a member's new pod, so the old one
+    /// is not stopped.
     PodRefused,
-    /// The tree is too large for the memory of this updated member, while members that are not updated have room.
+    /// The update has paused, because the first updated member has too little memory for the tree.
     UpdateFillsMemory { ordinal: u32 },
-    /// The addresses of these voters do not match `spec.clusterDomain`, and are not changed.
+    /// The members address each other under another DNS domain than `spec.clusterDomain`.
     ClusterDomainDiffers { ordinals: Vec<u32> },
 }
 
@@ -150,8 +176,13 @@ impl Reason {
             Self::IdentityConflict { .. } | Self::FormerMajority { .. } => "IdentityConflict",
             Self::SeedLost => "SeedLost",
             Self::DataLost => "DataLost",
+            // Reason `DiskLost`, `DiskCorrupt`, `NodeLost`, `NodeAway`: A member has lost its disk or its node. The
+            // message says whether the operator will [replace it](docs/tasks/replace-disk.md) by itself.
             Self::Faulty { fault: Fault::DiskBlank | Fault::ClaimLost, .. } => "DiskLost",
             Self::Faulty { fault: Fault::DiskCorrupt, .. } => "DiskCorrupt",
+            // Reason `HistoryConflict`: The members disagree about which writes were committed. Keep the affected
+            // member's PVC, which may have the only copy. Start all members, and
+            // [save the lost writes](docs/tasks/lost-writes.md).
             Self::Faulty { fault: Fault::HistoryConflict, .. } => "HistoryConflict",
             Self::Faulty { fault: Fault::NodeGone, .. } => "NodeLost",
             Self::Faulty { fault: Fault::NodeAway | Fault::Maintenance | Fault::Outage, .. } => "NodeAway",

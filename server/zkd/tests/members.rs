@@ -16,6 +16,7 @@ mod library;
 mod local_sessions;
 mod manual;
 mod memory;
+mod metrics;
 mod process;
 mod read_only;
 pub mod reconfig;

@@ -19,7 +19,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const WAIT_MIN: Duration = Duration::from_millis(500);
 /// The longest time until the operator notices that the cause is gone. A corrected spec is noticed at once.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// An operation takes longer than the spec allows.
+/// Reason `ProgressDeadlineExceeded`: An operation takes longer than `spec.progressDeadlineSeconds`. The operator keeps
+/// trying.
 pub const OVERDUE: &str = "ProgressDeadlineExceeded";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,6 +155,9 @@ pub fn withdraw_availability(conditions: &mut [Condition], now: Timestamp) {
     for type_ in [condition::AVAILABLE, condition::READY, condition::CHANGE_ALLOWED] {
         let holds = condition::is_true(conditions, type_);
         if let Some(known) = conditions.iter_mut().find(|known| holds && known.type_ == type_) {
+            // Reason `MembersNotObserved`: The operator does not know whether the members serve clients, because its
+            // reconciliation fails. `status.members` is out of date, and backups wait. The cause is in `Stalled` or
+            // `Reconciling`.
             let message = "the operator cannot check the members, because the reconciliation fails. They may still serve clients: look at the pods";
             let said =
                 condition(type_, false, "MembersNotObserved", message, known.observed_generation, Time(now));

@@ -49,7 +49,10 @@ impl Metrics {
                 &["reason"],
             )?,
             operations: IntCounterVec::new(
-                Opts::new("zke_operator_operations_total", "Operations by type and result"),
+                Opts::new(
+                    "zke_operator_operations_total",
+                    "Operations that have begun, finished, or were put_back (a failed update)",
+                ),
                 &["type", "result"],
             )?,
             operation_seconds: HistogramVec::new(
@@ -69,7 +72,7 @@ impl Metrics {
                 "Time that one reconciliation took",
             ))?,
             backups: IntCounterVec::new(
-                Opts::new("zke_operator_backups_total", "Backups that ended, by result"),
+                Opts::new("zke_operator_backups_total", "Backups that have succeeded or failed"),
                 &["namespace", "ensemble", "result"],
             )?,
             backup_seconds: Histogram::with_opts(
@@ -79,7 +82,7 @@ impl Metrics {
                 )
                 .buckets(vec![1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0]),
             )?,
-            leader: IntGauge::new("zke_operator_leader", "1 while this process holds the lease and acts")?,
+            leader: IntGauge::new("zke_operator_leader", "1 on the operator pod that is active")?,
             watch_failures: IntCounter::new(
                 "zke_operator_watch_failures_total",
                 "Failed attempts to list or watch Kubernetes objects",

@@ -16,7 +16,7 @@ use crate::schedule::verify::{last, verdict};
 pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[
     Gauge {
         name: "zke_operator_backup_due_timestamp_seconds",
-        help: "The newest slot of a schedule whose backup should be complete",
+        help: "The latest scheduled time whose backup should be complete by now",
         labels: &["ensemble", "schedule"],
         samples: |schedule, now| {
             Vec::from_iter(due(schedule, now).map(|slot| sample(schedule, slot.as_second())))
@@ -42,7 +42,7 @@ pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[
     },
     Gauge {
         name: "zke_operator_backup_verify_seconds",
-        help: "The time in which the last verification loaded the tree, rounded up",
+        help: "The time that the last verification took to load the tree; absent if it failed",
         labels: &["ensemble", "schedule"],
         samples: |schedule, _| {
             Vec::from_iter(last(schedule).and_then(|last| Some(sample(schedule, last.seconds?.into()))))
@@ -60,7 +60,8 @@ pub const GAUGES: &[Gauge<ZkBackupSchedule>] = &[
     },
     Gauge {
         name: "zke_operator_log_archived_timestamp_seconds",
-        help: "The time up to which all writes can be restored from the archived log of a schedule",
+        help: "The time up to which the archived log can restore all writes, or else the creation of \
+               the schedule; absent during a suspension or hibernation",
         labels: &["ensemble", "schedule"],
         samples: |schedule, _| {
             Vec::from_iter(archived_until(schedule).map(|time| sample(schedule, time.as_second())))

@@ -24,6 +24,7 @@ spec: {replicas: 1, storage: {size: 1Gi}}
 status:
   members: [{name: shop-0, role: Voter, state: InSync}]
   conditions: [{type: Ready, status: "True", reason: AsSpecified, message: "", lastTransitionTime: "2020-01-01T00:00:00Z"}]
+  recoveryPoint: {state: Failing, message: "", observedTime: "2020-01-01T00:00:00Z"}
   tls: {internal: {phase: Settled, caNotAfter: "2030-01-01T00:00:00Z", membersNotAfter: "2021-01-01T00:00:00Z"}}
 "#;
 const SCHEDULE: &str = r#"
@@ -32,7 +33,9 @@ spec:
   schedule: 0 3 * * *
   template: {destination: {persistentVolumeClaim: {claimName: vault}}}
 status:
-  conditions: [{type: Verified, status: "True", reason: Loaded, message: "", lastTransitionTime: "2020-01-01T00:00:00Z"}]
+  conditions:
+    - {type: Verified, status: "True", reason: Loaded, message: "", lastTransitionTime: "2020-01-01T00:00:00Z"}
+    - {type: LogArchived, status: "True", reason: Archived, message: "", lastTransitionTime: "2020-01-01T00:00:00Z"}
   lastVerification: {backup: nightly, completionTime: "2020-01-01T00:00:00Z", seconds: 1}
 "#;
 const BACKUP: &str = r#"
@@ -49,6 +52,13 @@ fn released_flags_still_exist() -> Result<()> {
 
 #[test]
 fn released_metrics_keep_their_types_and_labels() -> Result<()> {
+    let mut names = Interface::new("operator-metrics");
+    names.add_metrics(&all_metrics()?);
+    names.expect_compatible()
+}
+
+/// Returns the text of `/metrics` with a sample of every metric.
+pub fn all_metrics() -> Result<String> {
     let metrics = Metrics::new()?;
     // A metric with labels is exported only if it has a sample.
     metrics.errors.with_label_values(&["Invalid"]).inc();
@@ -62,9 +72,7 @@ fn released_metrics_keep_their_types_and_labels() -> Result<()> {
         metrics.register(CertificateExpiry::new(stores(ENSEMBLE)?)?)?,
         metrics.register(EnsembleBackups::new(stores(BACKUP)?, metrics.backups.clone())?)?,
     );
-    let mut names = Interface::new("operator-metrics");
-    names.add_metrics(&metrics.render()?);
-    names.expect_compatible()
+    Ok(metrics.render()?)
 }
 
 #[tokio::test]

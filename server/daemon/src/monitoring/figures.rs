@@ -117,17 +117,17 @@ pub fn by_namespace(stats: &Stats) -> [ByNamespace; 3] {
     [
         ByNamespace {
             name: "quota_exceeded_error_per_namespace",
-            help: "Writes that exceeded a quota",
+            help: "Writes that a hard quota refused, by top node",
             values: stats.quota_by_namespace.read(counter),
         },
         ByNamespace {
             name: "write_per_namespace",
-            help: "Bytes of each node that was written",
+            help: "Bytes of the path and data of each node that was written through any member, by top node",
             values: stats.writes_by_namespace.read(summary),
         },
         ByNamespace {
             name: "read_per_namespace",
-            help: "Bytes of each node that was read",
+            help: "Bytes of the path, data or names, and Stat of each read on this member, by top node",
             values: stats.reads_by_namespace.read(summary),
         },
     ]
@@ -159,7 +159,7 @@ impl Figures {
         self.gauge("num_alive_connections", "Connections of clients", view.connections);
         self.gauge("outstanding_requests", "Requests without a reply", view.outstanding);
         self.gauge("uptime", "Time since start, in ms", view.uptime_ms);
-        self.gauge("znode_count", "Nodes", view.node_count);
+        self.gauge("znode_count", "Nodes in the tree", view.node_count);
         self.gauge("watch_count", "Watches on this server", view.watch_count);
         self.gauge("ephemerals_count", "Ephemeral nodes", view.ephemerals_count);
         self.gauge("approximate_data_size", "Bytes of paths and data", view.approximate_data_size);
@@ -186,14 +186,18 @@ impl Figures {
 
     fn leader(&mut self, view: &ServerView) {
         let Mode::Leader(leader) = view.mode else { return };
-        self.gauge("learners", "Members that follow this leader", leader.learners);
-        let help = "Voters that are up to date with this leader";
+        self.gauge("learners", "Members that follow this leader; only on the leader", leader.learners);
+        let help = "Voters that are up to date; only on the leader";
         self.gauge("synced_followers", help, leader.synced_followers);
-        self.gauge("synced_non_voting_followers", "Always 0", 0);
-        let help = "Members without a vote that are up to date";
+        self.gauge("synced_non_voting_followers", "Always 0; only on the leader", 0);
+        let help = "Members without a vote that are up to date; only on the leader";
         self.gauge("synced_observers", help, leader.synced_observers);
-        self.gauge("pending_syncs", "Syncs without a reply", view.pending_syncs);
-        self.gauge("leader_uptime", "Time since this member became the leader, in ms", leader.uptime_ms);
+        self.gauge("pending_syncs", "Syncs without a reply; only on the leader", view.pending_syncs);
+        self.gauge(
+            "leader_uptime",
+            "Time since this member became the leader, in ms; only on the leader",
+            leader.uptime_ms,
+        );
     }
 
     fn counters(&mut self, view: &ServerView, stats: &Stats) {
@@ -209,14 +213,18 @@ impl Figures {
             ("connection_revalidate_count", "Sessions that clients reconnected", &stats.revalidations),
             ("connection_rejected", "Connections refused", &stats.connections_rejected),
             ("connection_drop_count", "Connections closed by this server", &stats.connections_dropped),
-            ("commit_count", "Commands applied here", &stats.commits),
-            ("looking_count", "Elections", &stats.elections),
+            ("commit_count", "Writes that this member has applied", &stats.commits),
+            ("looking_count", "Elections of a new leader that this member has noticed", &stats.elections),
             (
                 "sessionless_connections_expired",
                 "Connections that got no session in time",
                 &stats.sessionless_expired,
             ),
-            ("unsuccessful_handshake", "TLS handshakes that failed", &stats.tls_failures),
+            (
+                "unsuccessful_handshake",
+                "Failed TLS handshakes, including health checks that only connect",
+                &stats.tls_failures,
+            ),
             ("ensemble_auth_fail", "Clients that named another ensemble", &stats.ensemble_auth_failures),
             (
                 "request_throttle_wait_count",
@@ -225,14 +233,14 @@ impl Figures {
             ),
             (
                 "large_requests_rejected",
-                "Long requests refused for lack of memory",
+                "Long requests refused for lack of memory, not those above jute.maxbuffer",
                 &stats.large_requests_rejected,
             ),
         ];
         for (name, help, counter) in counters {
             self.push(name, help, Value::Counter(counter.get()));
         }
-        let help = "Differences between the members' states, found while this member was the leader";
+        let help = "The same as zkd_state_disagreements";
         self.push("digest_mismatches_count", help, Value::Counter(view.disagreements));
     }
 
@@ -248,7 +256,7 @@ impl Figures {
             ),
             (
                 "unavailable_time",
-                "Duration of each time without a serving lease, in ms",
+                "Duration of each time in which this member served no clients, in ms",
                 &stats.unavailable_ms,
             ),
         ];
@@ -265,11 +273,24 @@ impl Figures {
                 max: flushes.max_us / 1_000,
                 quantiles,
             };
-            self.push("fsynctime", "Duration of each flush of the log, in ms", Value::Summary(summary));
+            self.push(
+                "fsynctime",
+                "Duration of each flush of the log, in ms. The quantiles cover the latest 1,024 flushes \
+                 of the last ten minutes",
+                Value::Summary(summary),
+            );
         }
         let latencies = [
-            ("readlatency", "Time from read request to reply, in ms", &stats.reads),
-            ("updatelatency", "Time from write request to reply, in ms", &stats.writes),
+            (
+                "readlatency",
+                "Time from read request to reply, in ms. The quantiles cover all reads since the start",
+                &stats.reads,
+            ),
+            (
+                "updatelatency",
+                "Time from write request to reply, in ms. The quantiles cover all writes since the start",
+                &stats.writes,
+            ),
         ];
         for (name, help, latency) in latencies {
             self.push(name, help, Value::Summary(Summary::of_latency(latency)));

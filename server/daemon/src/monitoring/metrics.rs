@@ -1,6 +1,7 @@
 //! `/metrics`: the figures under the names that existing ZooKeeper dashboards and alerts read, and our own as `zkd_*`.
 //!
 //! All values are read at the time of the scrape, from counters that the process has anyway. Nothing is stored twice.
+//! A test generates the table in docs/reference/monitoring.md from the help texts.
 
 mod follow;
 mod limits;
@@ -50,12 +51,16 @@ pub fn text(
     // The operator has its own metrics for backups.
     if !matches!(daemon.config.ensemble, Ensemble::Managed(_)) {
         let seconds = last_backup::seconds(&daemon.config.data_dir).unwrap_or(0);
-        let help = "Time of the last successful backup from this server, or 0";
+        let help = "Time of the last successful backup from this server, or 0; absent with the operator";
         families.gauge("zkd_last_backup_timestamp_seconds", help, seconds as f64);
     }
     let slots = daemon.slots.usage();
     families.gauge("zkd_handshakes", "Connections without a first message", slots.unfinished as f64);
-    families.counter("zkd_handshakes_closed", "Silent connections closed to make room", slots.evicted);
+    families.counter(
+        "zkd_handshakes_closed",
+        "Connections without a first message that were closed to make room for new ones",
+        slots.evicted,
+    );
     TextEncoder::new().encode_to_string(&families.0)
 }
 
@@ -109,7 +114,8 @@ impl Families {
 
     fn health(&mut self, is_serving: bool, is_diverged: bool) {
         self.gauge("zkd_serving", "Whether this member serves clients", u8::from(is_serving).into());
-        let help = "Whether the state of this member differs from the majority's";
+        let help = "Whether the data of this member differs from the majority's. The operator replaces such \
+                    a member; in the other deployments, it exits";
         self.gauge("zkd_diverged", help, u8::from(is_diverged).into());
     }
 
@@ -124,9 +130,9 @@ impl Families {
             ),
             ("zkd_raft_term", "Term of Raft", status.term.0),
             ("zkd_raft_has_leader", "Whether a leader is known", u64::from(status.leader.is_some())),
-            ("zkd_raft_last_log_index", "Last entry in the log", status.last_log_index.0),
-            ("zkd_raft_commit_index", "Last committed entry", status.commit_index.0),
-            ("zkd_raft_applied_index", "Last entry applied", status.applied_index.0),
+            ("zkd_raft_last_log_index", "Index of the last entry in the log", status.last_log_index.0),
+            ("zkd_raft_commit_index", "Index of the last committed entry", status.commit_index.0),
+            ("zkd_raft_applied_index", "Index of the last applied entry", status.applied_index.0),
             ("zkd_zxid_epoch", "Upper half of the last zxid", status.last_zxid.epoch().into()),
             ("zkd_zxid_counter", "Lower half of the last zxid", status.last_zxid.counter().into()),
             (
@@ -136,7 +142,7 @@ impl Families {
             ),
             (
                 "zkd_log_queue_bytes",
-                "Entries that wait for the next flush of the log",
+                "Bytes that wait for the next flush of the log. Above 16 MiB, further writes wait",
                 status.log_queue_bytes,
             ),
             ("zkd_apply_level", "Apply level of the ensemble", status.apply_level.into()),
@@ -160,9 +166,21 @@ impl Families {
             ("zkd_acl_refused", "Requests that an ACL refused", &stats.acl.refusals),
             ("zkd_quota_refused", "Writes that a hard quota refused", &stats.quota_refused),
             ("zkd_quota_exceeded", "Writes above a quota that is not enforced", &stats.quota_exceeded),
-            ("zkd_unread_closed", "Connections closed because clients did not read", &stats.unread_closed),
-            ("zkd_connection_holds", "Connections that were kept without a serving lease", &stats.holds),
-            ("zkd_connection_hold_disconnects", "Holds that ended in a disconnect", &stats.hold_disconnects),
+            (
+                "zkd_unread_closed",
+                "Connections closed because their clients read replies too slowly",
+                &stats.unread_closed,
+            ),
+            (
+                "zkd_connection_holds",
+                "Connections that were kept open without answers while this member had no serving lease",
+                &stats.holds,
+            ),
+            (
+                "zkd_connection_hold_disconnects",
+                "Those of zkd_connection_holds that ended in a disconnect",
+                &stats.hold_disconnects,
+            ),
             ("zkd_audit_lost", "Lines of the audit log that were not written", &stats.audit_lost),
         ];
         for (name, help, counter) in counters {
@@ -170,12 +188,13 @@ impl Families {
         }
         let help = "Writes refused for lack of space while this member was the leader";
         self.counter("zkd_growth_refused", help, status.growth_refused);
-        let help = "Differences between the members' states, found while this member was the leader";
+        let help = "Times that a member's data differed. It rises on the leader, not on that member";
         self.counter("zkd_state_disagreements", help, status.disagreements);
-        let help =
-            "Times that another member had lost acknowledged entries, while this member was the leader";
+        let help = "Times that this leader found that a member had lost acknowledged entries, for example by \
+                    starting from an older copy of its disk";
         self.counter("zkd_log_reversions", help, status.log_reversions);
-        let help = "Whether the committed history of this member conflicts with another member's";
+        let help = "Whether this member has committed writes that the leader has lost, or that conflict with \
+                    another member's";
         self.gauge("zkd_history_conflict", help, u8::from(status.history_conflict).into());
         let roles = [
             ("leader", Role::Leader),
@@ -190,7 +209,7 @@ impl Families {
         });
         self.push(
             "zkd_raft_role",
-            "1 for the current role of this member in Raft",
+            "Whether this member has the role in Raft",
             MetricType::GAUGE,
             roles.into(),
         );

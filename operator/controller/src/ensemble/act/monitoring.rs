@@ -28,6 +28,8 @@ pub async fn follow(client: &Client, ensemble: &Ensemble, conditions: &mut Vec<C
         true => apply(client, ensemble, &pod_monitor(ensemble)).await.map(drop),
         false => remove(client, ensemble).await,
     };
+    // Reason `PodMonitorApplied`: The PodMonitor exists.
+    // Reason `PodMonitorKindMissing`: The spec asks for a PodMonitor, but the Prometheus operator is not installed.
     let (reason, message) = match &outcome {
         Ok(()) if !is_enabled => return condition::clear(conditions, condition::MONITORED),
         Ok(()) => ("PodMonitorApplied", "a PodMonitor selects the members".to_owned()),

@@ -21,6 +21,8 @@ pub(super) fn report_backups(status: &mut ZkEnsembleStatus, backups: &[ZkBackup]
         return;
     };
     let good = ended.phase == Some(BackupPhase::Succeeded);
+    // Reason `BackupSucceeded`: The last backup has succeeded.
+    // Reason `BackupFailed`: The last backup [has failed](docs/reference/backups.md#when-a-backup-fails).
     let (reason, message) = if good {
         ("BackupSucceeded", format!("zkb/{} succeeded at {at:.0}", backup.name_any()))
     } else {

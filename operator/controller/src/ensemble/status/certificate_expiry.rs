@@ -10,8 +10,8 @@ use prometheus::{IntGaugeVec, Opts};
 use zke_api::ZkEnsemble;
 
 const NAME: &str = "zke_operator_certificate_expiry_timestamp_seconds";
-const HELP: &str =
-    "Expiry time of an ensemble's CA, of its earliest member certificate, and of its certificate for clients";
+const HELP: &str = "Expiry time of an ensemble's CA (ca), of its earliest member certificate (members), and \
+                    of its certificate for clients (server)";
 const LABELS: [&str; 3] = ["namespace", "ensemble", "certificate"];
 
 #[derive(Clone)]

@@ -18,7 +18,8 @@ use crate::model::too_old;
 use crate::runtime::failure::OVERDUE;
 use crate::text::shortened;
 
-/// The operator cannot reach members whose pods are Ready.
+/// Reason `MembersUnreachable`: The pods are ready, but the operator cannot reach their TCP port 2889. Check your
+/// [NetworkPolicies](docs/tasks/network-policies.md).
 const UNREACHABLE: &str = "MembersUnreachable";
 
 pub(super) struct Report<'a> {
@@ -108,6 +109,7 @@ impl Report<'_> {
         }
         let Some(out) = out else { return condition::clear(&mut status.conditions, condition::DEGRADED) };
         let corrupt = out.iter().any(|member| member.state == MemberState::Corrupt);
+        // Reason `MembersNotReady`: Some members do not accept clients.
         let reason = if corrupt { "DiskCorrupt" } else { "MembersNotReady" };
         let troubles = out.iter().map(|member| {
             (member.name.as_str(), member.message.as_deref().unwrap_or("not in sync with the leader"))
@@ -145,6 +147,9 @@ impl Report<'_> {
                 "spec.hibernate is set, so no member runs".to_owned(),
             ),
             // The alerts ignore a new ensemble, but that of the chart has clients already.
+            // Reason `InChart`: The members still belong to the Helm chart, so the operator does not know their state.
+            // Reason `Moving`: Clients wait until the [move to the operator](docs/reference/move-to-operator.md) has
+            // finished.
             _ if let Some(from) = &self.observation.restoration.chart => match from.set {
                 Some(_) => (
                     ConditionStatus::Unknown,
@@ -182,6 +187,7 @@ impl Report<'_> {
                 (ConditionStatus::No, "MembersNotReady", message.trim_end().to_owned())
             }
             Some(_) => {
+                // Reason `QuorumHealthy`: A majority accepts clients.
                 (ConditionStatus::Yes, "QuorumHealthy", format!("{well} of {voters} voters accept clients"))
             }
             None if sure * 2 > all => {
@@ -201,6 +207,7 @@ impl Report<'_> {
             None => {
                 let message = format!("{answers} of {all} members answer. {}", self.explain_unreachable());
                 let wakes = operation.filter(|operation| operation.type_ == OperationKind::Wake.name());
+                // Reason `QuorumLost`: Too few members answer, so no client is served. Do not delete volumes.
                 (ConditionStatus::No, wakes.map_or("QuorumLost", kind_reason), message.trim_end().to_owned())
             }
         };
@@ -255,6 +262,11 @@ impl Report<'_> {
                 zke_api::REPLACE_ANNOTATION
             )
         });
+        // Reason `TemplateEdited`: Somebody has added fields to the StatefulSet's pod template. Move them to
+        // `spec.podTemplate`.
+        // Reason `ExpansionPending`: A PVC requests [more space](docs/tasks/volumes.md#size-and-speed) than its volume
+        // has.
+        // Reason `AsSpecified`: The ensemble matches its spec.
         let reason = match (&edits, &request) {
             (Some(_), _) => "TemplateEdited",
             (None, Some(_)) => "ExpansionPending",
@@ -318,6 +330,10 @@ impl Report<'_> {
             .filter(|member| member.role == MemberRole::Voter && member.state != MemberState::InSync)
             .map(|member| member.name.as_str())
             .collect();
+        // Reason `OperationInProgress`: An operation is running.
+        // Reason `NotAvailable`: The operator cannot confirm that a majority serves clients, so it cannot add or remove
+        // members.
+        // Reason `MembersInSync`: All voters are in sync.
         let (holds, reason, message) = match (&status.operation, self.waits_for()) {
             _ if self.is_hibernated() => (false, Reason::Hibernated.name(), Reason::Hibernated.to_string()),
             (Some(operation), _) => (false, "OperationInProgress", describe_operation(operation)),
@@ -391,6 +407,8 @@ impl Report<'_> {
             Reason::PodsPending { ordinals }
                 if ordinals.iter().all(|ordinal| self.observation.unlabelled.contains_key(ordinal)) =>
             {
+                // Reason `PodLabelsMissing`: A member's pod lacks the labels that the StatefulSet and the Services
+                // select.
                 return ("PodLabelsMissing", self.explain_unreachable());
             }
             Reason::NoLeader if !self.cut_off.is_empty() => return (UNREACHABLE, self.explain_unreachable()),
@@ -481,6 +499,8 @@ fn explain_members<'a>(members: impl Iterator<Item = &'a MemberStatus>) -> Strin
 }
 
 fn kind_reason(operation: &OperationStatus) -> &'static str {
+    // Reason `Bootstrapping`, `AdoptingVolumes`, `ScalingUp`, `ScalingDown`, `Updating`, `Hibernating`, `WakingUp`,
+    // `Replacing`, `Recovering`, `Reconciling`: This operation is running.
     match OperationKind::from_name(&operation.type_) {
         Some(OperationKind::Bootstrap) => "Bootstrapping",
         Some(OperationKind::Adopt) => "AdoptingVolumes",

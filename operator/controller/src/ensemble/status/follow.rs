@@ -26,10 +26,19 @@ pub fn describe(status: &mut ZkEnsembleStatus) {
     let Some(follow) = &status.follow else { return };
     let (reason, message) = match (Phase::from(&*follow.phase), &follow.problem) {
         (Phase::TakenOver, None) => return,
+        // Reason `ZooKeeperReturned`: An old ZooKeeper server runs again after the cutover. Stop it at once.
         (Phase::TakenOver, Some(problem)) => ("ZooKeeperReturned", problem.as_str()),
+        // Reason `TakingOver`: Clients wait for the [cutover](docs/tasks/take-over-kubernetes.md#2-take-over). If
+        // `zke take-over` was interrupted, run it again.
         (Phase::TakingOver, Some(problem)) => ("TakingOver", problem.as_str()),
+        // Reason `CopyDiffers`: The data [differs from ZooKeeper's](docs/reference/following.md#the-proof). Report this
+        // as a bug, and create the ensemble again with new PVCs.
         _ if follow.first_difference.is_some() => ("CopyDiffers", follow.proof.as_str()),
+        // Reason `ZooKeeperUnreachable`: The ensemble cannot [copy the writes](docs/reference/following.md) of the
+        // running ZooKeeper.
         (_, Some(problem)) => ("ZooKeeperUnreachable", problem.as_str()),
+        // Reason `Following`: The ensemble copies the writes of a running ZooKeeper. It is `Ready` and `Available`, but
+        // accepts clients only after the [cutover](docs/tasks/take-over-kubernetes.md).
         (_, None) => (
             "Following",
             "the ensemble follows ZooKeeper: it copies ZooKeeper's writes, and accepts clients only after \

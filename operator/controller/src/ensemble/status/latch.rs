@@ -107,6 +107,7 @@ pub(super) fn latch(
                 Some(origin) => &origin.message,
                 None => "the ensemble accepts clients",
             };
+            // Reason `Serving`: The ensemble has begun to accept clients.
             let initialized = condition(
                 condition::INITIALIZED,
                 true,

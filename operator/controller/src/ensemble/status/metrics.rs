@@ -23,7 +23,8 @@ pub const GAUGES: &[Gauge<ZkEnsemble>] = &[
     },
     Gauge {
         name: "zke_operator_recovery_point_timestamp_seconds",
-        help: "The newest moment that a rebuild of an ensemble would bring back, or 0 if it would fail",
+        help: "The newest moment that a disaster recovery would bring back; 0 if it would fail, and \
+               absent if the moment is unknown",
         labels: &["ensemble", "source"],
         samples: recovery_point,
         unparsed: |_, _| Vec::new(),

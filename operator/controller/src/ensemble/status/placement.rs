@@ -14,6 +14,8 @@ pub(super) fn report_placement(
     placement: &Placement,
     now: Timestamp,
 ) {
+    // Reason `SharedNode`, `SharedZone`: The ensemble stops if one node or zone fails.
+    // [Spread the members](docs/tasks/placement.md).
     let (reason, kind, Majority { place, ordinals }) = match placement {
         Placement::Spread => return condition::clear(&mut status.conditions, condition::MAJORITY_COLOCATED),
         Placement::Node(majority) => ("SharedNode", "node", majority),

@@ -30,6 +30,8 @@ pub(super) fn report(
 
 fn failure(point: &RecoveryPoint) -> Option<(&'static str, String)> {
     match point.reason.as_deref()? {
+        // Reason `ArchiveIncomplete`: The last writes before the hibernation are missing in the archived log. Keep the
+        // volumes.
         RecoveryPoint::INCOMPLETE => Some((
             "ArchiveIncomplete",
             "the last writes before the hibernation are not in the archived log, so only the volumes have \
@@ -39,6 +41,9 @@ fn failure(point: &RecoveryPoint) -> Option<(&'static str, String)> {
         )),
         // The first backup of a new schedule may not be due yet.
         NO_BACKUP => None,
+        // Reason `RebuildWouldFail`: Your present manifests and Secrets
+        // [would not bring the data back](docs/tasks/restore-latest.md#if-it-does-not-work) after the loss of the
+        // cluster. If you have changed the encryption key, make a new backup.
         reason => (point.state == RecoveryState::Failing)
             .then(|| ("RebuildWouldFail", format!("a rebuild would fail: {reason}: {}", point.message))),
     }
@@ -58,6 +63,8 @@ fn mismatch(ensemble: &Ensemble, schedules: &[ZkBackupSchedule]) -> Option<(&'st
             named.address(),
             own.address()
         );
+        // Reason `OtherDestination`: `spec.bootstrap.restore.latest` names another destination than the backup
+        // schedule.
         Some(("OtherDestination", message))
     } else {
         let message = format!(
@@ -65,6 +72,7 @@ fn mismatch(ensemble: &Ensemble, schedules: &[ZkBackupSchedule]) -> Option<(&'st
              You can create this ensemble again from its backups only if the key in spec.bootstrap decrypts \
              them. Name the same Secret in both, unless the schedule has only the public key"
         );
+        // Reason `OtherKey`: `spec.bootstrap.restore.latest` names another encryption key than the backup schedule.
         (own.encryption != named.encryption).then_some(("OtherKey", message))
     }
 }

@@ -68,6 +68,7 @@ impl Writers {
                     both.join(" and ")
                 );
                 let generation = status.observed_generation;
+                // Reason `SecondOperator`: Two Helm releases of the operator undo each other's changes.
                 let said = condition(
                     condition::OPERATOR_CONFLICT,
                     true,

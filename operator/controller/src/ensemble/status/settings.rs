@@ -26,7 +26,11 @@ pub fn report(
         pods.flat_map(|pod| pod.containers.iter().chain(pod.init_containers.iter().flatten()));
     let has_proxy = containers.any(|container| container.name == "linkerd-proxy");
     let (reason, message) = match verdict {
+        // Reason `ValueMayBeRefused`: A server of the operator's version would refuse a setting. Ignore this if your
+        // version of `zkd` accepts the value, or if an environment variable overrides it.
         Verdict::Doubtful(message) => ("ValueMayBeRefused", shortened(message)),
+        // Reason `ProxyInjected`: Linkerd's proxy is in the members' pods, so their NetworkPolicy blocks clients in the
+        // mesh. Keep the members [out of the mesh](docs/tasks/pods.md#in-a-service-mesh).
         _ if has_proxy && ensemble.spec.network_policy.enabled => ("ProxyInjected", PROXY.to_owned()),
         _ => return condition::clear(&mut status.conditions, type_),
     };

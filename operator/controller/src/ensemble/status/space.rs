@@ -24,9 +24,13 @@ pub(super) fn report_space(
         (false, Medium::Unspecified) => {
             return condition::clear(&mut status.conditions, condition::LOW_ON_SPACE);
         }
+        // Reason `MemoryFilling`, `VolumeFilling`: The tree is near
+        // [its limit](docs/tasks/troubleshoot.md#the-tree-is-full).
         (false, Medium::Volume) => "VolumeFilling",
         (false, Medium::Memory) => "MemoryFilling",
         // In earlier releases, only the volume limits the tree.
+        // Reason `MemoryFull`, `VolumeFull`: The tree has reached
+        // [its limit](docs/tasks/troubleshoot.md#the-tree-is-full) on a member. The ensemble stays `Ready`.
         (true, Medium::Volume | Medium::Unspecified) => "VolumeFull",
         (true, Medium::Memory) => "MemoryFull",
     };

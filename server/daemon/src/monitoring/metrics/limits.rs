@@ -63,7 +63,8 @@ impl Families {
         if let Some(bytes) = daemon.clients.hub.accounts.watches_reachable_bytes() {
             self.gauge(
                 "zkd_watches_reachable_bytes",
-                "What zkd_watches_bytes can grow to at present",
+                "Size that zkd_watches_bytes can reach with the memory that is free now, even if all \
+                 watches belong to one account",
                 bytes as f64,
             );
         }
@@ -77,7 +78,11 @@ impl Families {
                 self.gauge(name, help, used);
             }
             if let Some(max) = max {
-                self.gauge(&format!("{name}_limit"), &format!("The limit of {name}"), max);
+                let help = match name {
+                    "zkd_tree_bytes" => "The estimated value of zkd_tree_bytes at which the tree is full",
+                    _ => &format!("The limit of {name}"),
+                };
+                self.gauge(&format!("{name}_limit"), help, max);
             }
         }
     }

@@ -108,6 +108,10 @@ impl Report {
 
     fn verdict(&self) -> (bool, &'static str, String) {
         let late = self.status.waiting_for.join(", ");
+        // Reason `AccessInUse`: The members use the current users and certificates.
+        // Reason `AccessPending`: Some members have not yet read the changed
+        // [users or certificates](docs/tasks/users.md). If this lasts for more than two minutes, check whether they
+        // wait for a restart, or whether `spec.version` is too old.
         if !self.problems.is_empty() {
             (false, "AccessSourceUnusable", shortened(&self.problems.join("; ")))
         } else if late.is_empty() {

@@ -1,18 +1,20 @@
-//! Checks that docs/reference/conditions.md explains every reason that the operator writes to a ZkEnsemble, and no
-//! other.
+//! Generates the tables of docs/reference/conditions.md from comments, and checks that they explain every reason that
+//! the operator writes to a ZkEnsemble, and no other.
+//!
+//! A reason is explained by the doc comment of its variant of `zke_plan::Reason`. Any other reason has a comment beside
+//! its name that begins with "Reason `Name`: ". Links in these comments begin with `docs/`.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const PAGE: &str = "docs/reference/conditions.md";
-const SECTION: &str = "## Reasons";
+use crate::tests::docs::expect_table;
+
+const PAGE: &str = "conditions.md";
+const PLAN: &str = "operator/plan/src/reason.rs";
 /// These files have functions that return reasons. All other reasons are in the code that creates a condition.
-const NAMED_ELSEWHERE: [&str; 3] = [
-    "operator/plan/src/reason.rs",
-    "operator/controller/src/ensemble/status/follow.rs",
-    "operator/controller/src/error.rs",
-];
+const NAMED_ELSEWHERE: [&str; 3] =
+    [PLAN, "operator/controller/src/ensemble/status/follow.rs", "operator/controller/src/error.rs"];
 /// The reasons of ZkBackups and schedules are explained in docs/reference/backups.md, those of ZkRecoveries in
 /// docs/tasks/recover.md, those of ZkRestores in docs/reference/restores.md, those of ZkUsers in docs/tasks/users.md,
 /// those of ZookeeperClusters in docs/tasks/pravega.md.
@@ -55,45 +57,75 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns the CamelCase words in the string literals of all files that create conditions.
-fn written() -> BTreeSet<String> {
+/// Returns the code of all files that create conditions or name their reasons.
+fn code_with_reasons() -> String {
     let mut files = Vec::new();
     sources(&checkout().join("operator/controller/src"), &mut files);
     let makes_conditions = |code: &String| {
         code.contains("condition::{self, condition}") || code.contains("condition::condition(")
     };
     let found = files.iter().map(|path| code(path)).filter(makes_conditions);
-    let named = NAMED_ELSEWHERE.iter().map(|path| code(&checkout().join(path)));
-    let words = found.chain(named).flat_map(|code| code.split('"').map(str::to_owned).collect::<Vec<_>>());
-    let is_reason = |word: &String| {
-        word.starts_with(|first: char| first.is_ascii_uppercase())
-            && word.chars().all(|letter| letter.is_ascii_alphabetic())
-            && !OTHER_WORDS.contains(&word.as_str())
-    };
-    words.filter(is_reason).collect()
+    found.chain(NAMED_ELSEWHERE.iter().map(|path| code(&checkout().join(path)))).collect()
 }
 
-/// Returns the words in the first column of the section's tables.
-fn explained() -> Vec<String> {
-    let page = fs::read_to_string(checkout().join(PAGE)).unwrap();
-    let section = page.split(SECTION).nth(1).expect("the page has this section");
-    let section = section.split("\n## ").next().unwrap_or_default();
-    let cells = section.lines().filter_map(|line| line.strip_prefix("| `")?.split(" |").next());
-    cells
-        .flat_map(|cell| cell.split(['`', ',', ' ']))
-        .filter(|word| !word.is_empty())
-        .map(str::to_owned)
-        .collect()
+/// Returns the CamelCase words in string literals.
+fn written(code: &str) -> BTreeSet<&str> {
+    let is_reason = |word: &&str| {
+        word.starts_with(|first: char| first.is_ascii_uppercase())
+            && word.chars().all(|letter| letter.is_ascii_alphabetic())
+            && !OTHER_WORDS.contains(word)
+    };
+    code.split('"').filter(is_reason).collect()
+}
+
+/// Returns each comment as one line with the links of the page, and the line of code after it.
+fn comments(code: &str) -> Vec<(String, &str)> {
+    let (mut found, mut comment) = (Vec::new(), Vec::new());
+    for line in code.lines().map(str::trim) {
+        if line.starts_with("//") {
+            comment.push(line.trim_start_matches('/').trim());
+        } else if !comment.is_empty() {
+            found.push((comment.join(" ").replace("](docs/", "](../"), line));
+            comment.clear();
+        }
+    }
+    found
+}
+
+/// Returns the names of reasons, separated by "`, `", and their explanation.
+fn explained(all: &str, written: &BTreeSet<&str>) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for (comment, line) in comments(&code(&checkout().join(PLAN))) {
+        let variant = line.split([' ', '(', ',']).next().filter(|name| written.contains(name));
+        found.extend(variant.map(|name| (name.to_owned(), comment)));
+    }
+    for (comment, _) in comments(all) {
+        let marked = comment.split("Reason `").skip(1).filter_map(|rest| rest.split_once("`: "));
+        found.extend(marked.map(|(names, text)| (names.to_owned(), text.trim_end().to_owned())));
+    }
+    found.sort_by_key(|(names, _)| names.to_lowercase());
+    found
 }
 
 #[test]
-fn each_reason_is_explained_once() {
-    let (written, explained) = (written(), explained());
-    let known: BTreeSet<String> = explained.iter().cloned().collect();
-    assert!(written.len() > 50, "the reasons are not found in the code: {written:?}");
+fn docs_have_the_conditions_and_explain_each_reason_once() {
+    let types = code(&checkout().join("operator/api/src/condition.rs"));
+    let rows = comments(&types).into_iter().filter_map(|(text, line)| {
+        let name = line.strip_prefix("pub const ")?.split('"').nth(1)?;
+        (!text.starts_with("On a ")).then(|| format!("| `{name}` | {text} |"))
+    });
+    expect_table(PAGE, "| condition | meaning when it is true |", &Vec::from_iter(rows));
+
+    let all = code_with_reasons();
+    let written = written(&all);
+    let explained = explained(&all, &written);
+    let names: Vec<_> = explained.iter().flat_map(|(names, _)| names.split("`, `")).collect();
+    let known = BTreeSet::from_iter(names.iter().copied());
     let missing: Vec<_> = written.difference(&known).collect();
-    assert!(missing.is_empty(), "{PAGE}, \"{SECTION}\": add a line for {missing:?}");
+    assert!(missing.is_empty(), "add a comment \"Reason `Name`: …\" beside each of {missing:?}");
     let gone: Vec<_> = known.difference(&written).collect();
-    assert!(gone.is_empty(), "{PAGE}, \"{SECTION}\": nothing in the code writes {gone:?}");
-    assert_eq!(known.len(), explained.len(), "{PAGE}, \"{SECTION}\": a reason has two lines");
+    assert!(gone.is_empty(), "comments explain {gone:?}, which nothing in the code writes");
+    assert_eq!(known.len(), names.len(), "a reason has two explanations");
+    let rows = explained.iter().map(|(names, text)| format!("| `{names}` | {text} |"));
+    expect_table(PAGE, "| reason | meaning |", &Vec::from_iter(rows));
 }
