@@ -12,7 +12,7 @@ use zke_kit::build;
 use zke_kit::checkout::Checkout;
 use zke_kit::progress::Progress;
 
-const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p zke --test cli reference";
+const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test cli reference";
 /// The characters of a line that the site shows without scrolling.
 const WIDTH: usize = 88;
 

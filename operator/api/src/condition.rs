@@ -36,7 +36,7 @@ pub const MAJORITY_COLOCATED: &str = "MajorityColocated";
 /// The tree has filled at least 80 % of its [share](docs/reference/sizing.md) of a member's memory or volume. Absent
 /// when false.
 pub const LOW_ON_SPACE: &str = "LowOnSpace";
-/// [Disaster recovery](docs/tasks/restore-latest.md#what-can-be-lost) from the present manifests would fail, or may
+/// [Disaster recovery](docs/tasks/restore-new.md#what-can-be-lost) from the present manifests would fail, or may
 /// bring back less than the backups have. The ensemble stays `Ready`. Absent when false.
 pub const REBUILD_AT_RISK: &str = "RebuildAtRisk";
 

@@ -35,7 +35,7 @@ pub enum Reason {
     MembershipUnclear { ordinal: u32 },
     /// A volume has the data of another ensemble. After a recovery, read
     /// [If the old majority returns](docs/tasks/recover.md#if-the-old-majority-returns) before you delete a PVC. During
-    /// a restore or an import, read [Restore](docs/tasks/restore-new.md).
+    /// a restore or an import, read [Restore](docs/tasks/restore-new.md#restore-into-a-new-ensemble).
     IdentityConflict { ordinal: u32, found: EnsembleId, expected: Option<EnsembleId> },
     /// A majority of an ensemble from before a recovery has returned. `ordinals` omits the survivor of a recovery that
     /// is in progress.
@@ -92,12 +92,12 @@ pub enum Reason {
     /// The operator checks the data that `spec.bootstrap` names. An import also waits until ZooKeeper has stopped.
     ArchivePending,
     /// The data that `spec.bootstrap` names [cannot be used](docs/tasks/restore-new.md#if-it-does-not-work), or it is
-    /// unclear which backup is the [latest](docs/tasks/restore-latest.md#if-it-does-not-work).
+    /// unclear which backup is the [latest](docs/tasks/restore-new.md#if-it-does-not-work).
     ArchiveRefused,
     /// Before an empty start, a Job looks for
-    /// [backups of this ensemble](docs/tasks/restore-latest.md#without-bootstrap).
+    /// [backups of this ensemble](docs/tasks/restore-new.md#without-bootstrap).
     SearchingBackups,
-    /// A new ensemble [would start empty](docs/tasks/restore-latest.md#without-bootstrap), but it has backups, or their
+    /// A new ensemble [would start empty](docs/tasks/restore-new.md#without-bootstrap), but it has backups, or their
     /// destination cannot be listed.
     EmptyStartRefused,
     /// The operator copies the data of `spec.bootstrap` or of a [ZkRestore](docs/reference/restores.md) to a member.

@@ -16,7 +16,7 @@ pub fn expect_table(page: &str, header: &str, rows: &[String]) {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         fs::write(&file, new).unwrap();
     } else {
-        assert!(old == new, "{page} is outdated: run `UPDATE_DOCS=1 cargo test -p zke-operator docs_have`");
+        assert!(old == new, "{page} is outdated: run `UPDATE_DOCS=1 cargo test --workspace docs_have`");
     }
 }
 

@@ -59,6 +59,9 @@ fn docs_have_the_metrics() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         fs::write(PAGE, new).unwrap();
     } else {
-        assert!(old == new, "monitoring.md is outdated: run `UPDATE_DOCS=1 cargo test -p zkd docs_have`");
+        assert!(
+            old == new,
+            "monitoring.md is outdated: run `UPDATE_DOCS=1 cargo test --workspace docs_have`"
+        );
     }
 }

@@ -42,7 +42,7 @@ fn failure(point: &RecoveryPoint) -> Option<(&'static str, String)> {
         // The first backup of a new schedule may not be due yet.
         NO_BACKUP => None,
         // Reason `RebuildWouldFail`: Your present manifests and Secrets
-        // [would not bring the data back](docs/tasks/restore-latest.md#if-it-does-not-work) after the loss of the
+        // [would not bring the data back](docs/tasks/restore-new.md#if-it-does-not-work) after the loss of the
         // cluster. If you have changed the encryption key, make a new backup.
         reason => (point.state == RecoveryState::Failing)
             .then(|| ("RebuildWouldFail", format!("a rebuild would fail: {reason}: {}", point.message))),
