@@ -82,6 +82,8 @@ pub enum Op {
     Lock,
     /// Open each connection's session once, and keep it idle. Measures until all are open.
     Open,
+    /// Send nothing. The whole measurement counts as one operation.
+    Idle,
     /// One client that alternates setData and getData, and pauses for 2 ms after each reply.
     Quiet,
     /// Create a large tree, and print only the memory of the servers after that.

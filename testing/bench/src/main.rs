@@ -48,6 +48,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<Option<String>> {
         Op::Set | Op::Get | Op::Mixed if arguments.etcd => {
             serde_json::to_string(&etcd::run(arguments).await?)
         }
+        Op::Idle => serde_json::to_string(&quiet::idle(arguments).await?),
         _ if arguments.etcd => anyhow::bail!("--etcd needs the operation set, get or mixed"),
         Op::Set | Op::Get | Op::Mixed | Op::Create => serde_json::to_string(&requests::run(arguments).await?),
         Op::Sync | Op::Visit | Op::Lock => serde_json::to_string(&recipes::run(arguments).await?),

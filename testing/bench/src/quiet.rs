@@ -28,6 +28,14 @@ pub async fn run(arguments: &Arguments) -> Result<Measurement> {
     Ok(tally.finish(arguments.measure(), &usage.await.context("measuring failed")??))
 }
 
+/// Measures the servers without any client.
+pub async fn idle(arguments: &Arguments) -> Result<Measurement> {
+    let usage = Window::begin(arguments).usage(arguments.pids.clone()).await?;
+    let mut tally = Tally::new();
+    tally.answered(arguments.measure());
+    Ok(tally.finish(arguments.measure(), &usage))
+}
+
 async fn drive(arguments: &Arguments, window: Window) -> Result<Tally> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((arguments.source, 0).into()).context("cannot use the address of --source")?;

@@ -67,7 +67,10 @@ pub async fn run(arguments: &Arguments) -> Result<Measurement> {
         Op::List => Subject::children(&mut writer, arguments.keys.get()).await?,
         _ => Subject::data(&mut writer, arguments.bytes as usize).await?,
     };
-    let mut watchers = open_all(&arguments.targets(), arguments.connections.get(), 1).await?;
+    // A single watcher uses another server than the writer.
+    let mut targets = arguments.targets();
+    targets.rotate_left(1);
+    let mut watchers = open_all(&targets, arguments.connections.get(), 1).await?;
 
     let window = Window::begin(arguments);
     let usage = spawn_local(window.usage(arguments.pids.clone()));

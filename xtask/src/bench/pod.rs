@@ -51,7 +51,7 @@ pub fn measure(setup: &Setup, options: &Options, plan: &Plan, progress: &Progres
         let cases = Vec::from_iter(cases.iter().copied().filter(|case| case.runs(&options.cases)));
         if cases.is_empty() { Ok(()) } else { rounds(ensembles, &cases, plan, results, progress) }
     };
-    rounds(&ensembles, &[Highest, Lone, AtFollower, Two], &mut results)?;
+    rounds(&ensembles, &[Highest, Lone, AtFollower, Two, Ten, Idle], &mut results)?;
     let highest = |product: &Product| median(results.of(*product, Highest).map(|run| run.measured.ops_per_s));
     let slowest = plan.products.iter().filter_map(highest).reduce(f64::min);
     results.fixed_rate = (slowest.unwrap_or_default() / 2.0).ceil() as u32;

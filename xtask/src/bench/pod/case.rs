@@ -21,6 +21,10 @@ pub enum Case {
     AtFollower,
     /// Two writers.
     Two,
+    /// Ten writers.
+    Ten,
+    /// No client.
+    Idle,
     /// Nine clients call `sync`, and then read.
     Sync,
     /// The same with one client at a follower.
@@ -29,6 +33,8 @@ pub enum Case {
     Visits,
     /// Nine clients compete for a lock.
     Lock,
+    /// A writer at the leader changes a node, and one watcher at a follower reads it.
+    Watcher,
     /// 150 watchers list 500 children after each change.
     Registry,
     /// 150 watchers read 20 kB after each change.
@@ -51,8 +57,15 @@ pub enum First {
 }
 
 /// The patterns of applications. They need sessions, watches or `sync`, so etcd does not get them.
-pub const PATTERNS: [Case; 6] =
-    [Case::Sync, Case::SyncAtFollower, Case::Visits, Case::Lock, Case::Registry, Case::Configuration];
+pub const PATTERNS: [Case; 7] = [
+    Case::Sync,
+    Case::SyncAtFollower,
+    Case::Visits,
+    Case::Lock,
+    Case::Watcher,
+    Case::Registry,
+    Case::Configuration,
+];
 
 impl Case {
     /// Returns the arguments for the load generator.
@@ -63,6 +76,9 @@ impl Case {
             Case::Writes => "--op set --connections 256",
             Case::Lone | Case::AtFollower => "--op set --connections 1",
             Case::Two => "--op set --connections 2",
+            Case::Ten => "--op set --connections 10",
+            Case::Idle => "--op idle",
+            Case::Watcher => "--op watch --connections 1",
             Case::Sync => "--op sync --connections 9",
             Case::SyncAtFollower => "--op sync --connections 1",
             Case::Visits => "--op visit --connections 9",

@@ -21,7 +21,7 @@ const RATE: fn(&Run) -> f64 = |run| run.measured.ops_per_s;
 const CPU: fn(&Run) -> f64 = |run| run.measured.server_cpu_us_per_op;
 const P50: fn(&Run) -> f64 = |run| run.measured.p50_ms;
 
-const ROWS: [Row; 30] = [
+const ROWS: [Row; 37] = [
     ("half a core: 256 clients, 10 % writes, per second", Case::Highest, RATE),
     ("… CPU per request, µs", Case::Highest, CPU),
     ("… memory of all members, MiB", Case::Highest, |run| run.measured.memory.now_mib),
@@ -32,9 +32,17 @@ const ROWS: [Row; 30] = [
     ("… p99 of writes during snapshots, ms", Case::Snapshots, |run| run.measured.write_p99_ms),
     ("256 writers, per second", Case::Writes, RATE),
     ("no CPU limit: 1 writer at the leader, p50, ms", Case::Lone, P50),
+    ("… CPU per write, µs", Case::Lone, CPU),
     ("1 writer at a follower, p50, ms", Case::AtFollower, P50),
+    ("… CPU per write, µs", Case::AtFollower, CPU),
     ("2 writers, per second", Case::Two, RATE),
     ("… CPU per write, µs", Case::Two, CPU),
+    ("10 writers, per second", Case::Ten, RATE),
+    ("… CPU per write, µs", Case::Ten, CPU),
+    // The counters of a process are too coarse for this.
+    ("no client: CPU per second, µs", Case::Idle, |run| {
+        run.measured.threads.iter().map(|thread| thread.cost.cpu_us).sum::<f64>() * run.measured.ops_per_s
+    }),
     ("10 writers of 1 kB, per second", Case::TenOfKb, RATE),
     ("9 clients sync and read, per second", Case::Sync, RATE),
     ("… CPU per sync and read, µs", Case::Sync, CPU),
@@ -45,6 +53,8 @@ const ROWS: [Row; 30] = [
     ("… CPU per turn, µs", Case::Lock, CPU),
     ("the same on a single server, turns per second", Case::Single, RATE),
     ("… memory, MiB", Case::Single, |run| run.measured.memory.now_mib),
+    ("1 watcher reads each change, changes per second", Case::Watcher, RATE),
+    ("… CPU per change, µs", Case::Watcher, CPU),
     ("150 watchers list 500 children, changes per second", Case::Registry, RATE),
     ("… CPU per change, µs", Case::Registry, CPU),
     ("150 watchers read 20 kB, changes per second", Case::Configuration, RATE),
