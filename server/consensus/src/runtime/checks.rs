@@ -79,7 +79,10 @@ impl<R: AsyncRuntime> Checks<R> {
 
     fn check_at(&self, now_ms: u64) {
         if self.is_due(now_ms) {
-            self.checked_ms.store(now_ms, Relaxed);
+            // Count from the last heartbeat. Otherwise a timer that is once ahead of the heartbeats stays ahead.
+            let leader_ms = self.leader_ms.load(Relaxed);
+            let is_recent = now_ms < leader_ms + HEARTBEAT_INTERVAL_MS;
+            self.checked_ms.store(if is_recent { leader_ms } else { now_ms }, Relaxed);
             self.checks.fetch_add(1, Relaxed);
         }
     }
@@ -143,6 +146,14 @@ mod tests {
             }
         }
         assert_eq!(checked_ms, [320, 679, 960]);
+    }
+
+    #[test]
+    fn after_a_check_by_the_timer_the_heartbeats_cause_the_next_one() {
+        let checks = Checks::<TokioRuntime>::from_now();
+        checks.on_leader_message_at(1_000);
+        checks.check_at(1_140);
+        assert_eq!([1_160, 1_320].map(|heartbeat_ms| checks.is_due(heartbeat_ms)), [false, true]);
     }
 
     #[tokio::test]

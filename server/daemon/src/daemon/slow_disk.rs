@@ -4,8 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-/// Interval between samples.
-pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval between samples. Each wakes a thread of an idle server.
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which a slow flush is reported: the usual interval between scrapes.
 const REPORTED_FOR: Duration = Duration::from_secs(30);
 /// The shortest time between two lines in the log.
