@@ -188,8 +188,8 @@ impl<R: AsyncRuntime> Core<R> {
         self.raft.is_leader() && self.raft.voter_ids().eq([self.member.id().0])
     }
 
-    /// Returns an index, confirmed by a quorum, up to which the log contains every write that was acknowledged before
-    /// this call. Returns `None` if this member cannot prove that it leads.
+    /// Returns an index, confirmed by a quorum, up to which the log contains every write that a leader has committed
+    /// before this call. Returns `None` if this member cannot prove that it leads.
     pub(crate) async fn barrier_index(&self) -> Option<u64> {
         #[cfg(feature = "fault")]
         if zke_tree::fault::is_on("deposed-sync") {

@@ -6,6 +6,7 @@
 //! The folder has the duties of a leader, which [`leader`] runs, the [`monitors`], and the decision to give up the
 //! leadership ([`succession`]).
 
+mod announcements;
 mod appends;
 mod apply_level;
 mod barriers;
@@ -48,6 +49,7 @@ use crate::space::Space;
 use crate::space::log_room::LogRoom;
 use crate::transport::link_frame::{FromLeader, Room};
 
+use announcements::Announcements;
 use appends::{APPENDS_UNRESOLVED_MAX, Unresolved};
 use growth::GrowthQueue;
 use namesakes::Namesakes;
@@ -78,6 +80,7 @@ struct TermState<R: AsyncRuntime> {
     term: u64,
     sequencer: Sequencer,
     sessions: SessionClock,
+    announcements: Announcements,
     /// The open links of each origin. It uses only one, but the hello of an abandoned dial can arrive later, so all are
     /// notified. The limits of the peer port bound their number. The map is sorted, so that a simulation notifies the
     /// links in the same order in every run.
@@ -172,6 +175,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             term,
             sequencer: Sequencer::default(),
             sessions: SessionClock::new(self.core.options.lease_ms()),
+            announcements: Announcements::default(),
             links: BTreeMap::new(),
             append_results,
             growth_bytes: 0,

@@ -7,7 +7,8 @@
 //! a session may expire first, and can still read until the lease ends.
 //!
 //! A member may also reach the leader and still receive no entries, for example with a full volume. Each grant therefore
-//! comes with the index that the leader has applied, and the lease ends if the member does not apply it in time.
+//! comes with the index that the leader has applied, or that a follower may have committed before it. The lease ends if the
+//! member does not apply that index in time.
 //!
 //! This module is pure: the caller supplies the member's clock (CLOCK_BOOTTIME, which includes the time in which the
 //! machine was suspended).

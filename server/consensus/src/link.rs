@@ -3,10 +3,11 @@
 //! There is one link at a time, also from the leader to itself. If a link is lost, nothing else is lost: proposals are
 //! kept until they are applied, and read barriers are requested again.
 //!
-//! The folder has the barriers of a link, the decision to serve that depends on them and on the lease, and the failover
-//! after a leader has closed the link.
+//! The folder has the barriers of a link, the decision to serve that depends on them and on the lease, the commits of a
+//! follower, and the failover after a leader has closed the link.
 
 pub(crate) mod barriers;
+mod commits;
 mod failover;
 mod refusals;
 pub(crate) mod serving;
@@ -24,6 +25,7 @@ use tokio::sync::Notify;
 use zke_tree::{KEY_LEVEL, MemberId};
 
 use self::barriers::{Barriers, OpenBarriers};
+use self::commits::Commits;
 use self::serving::ServingState;
 use self::touches::Touches;
 use crate::core::Core;
@@ -31,12 +33,13 @@ use crate::leadership::Leadership;
 use crate::lease::renew_interval_ms;
 use crate::pace::{self, Pace, Sample, Step};
 use crate::runtime::detach;
+use crate::runtime::latest::Latest;
 use crate::space::Space;
 use crate::transport::addresses::Addresses;
 use crate::transport::dials::first_answer;
 use crate::transport::link_frame::{FromLeader, Room, ToLeader};
 use crate::transport::peer::{FrameStream, StreamKind, TOO_OLD, Transport as _};
-use crate::types::PeerNode;
+use crate::types::{PeerNode, RaftLogId, log_id};
 
 /// The pause after a link has ended. The member that closed it may not have learned of the new leader yet.
 const RELINK_PAUSE: Duration = Duration::from_millis(2);
@@ -66,8 +69,10 @@ pub(crate) struct LeaderLink<R: AsyncRuntime> {
 struct InFlight {
     barriers: OpenBarriers,
     touches: Touches,
-    /// The last index that the leader has reported as applied.
+    /// The index that the next lease requires.
     leader_applied: u64,
+    /// The number of events for clients at the last request for a lease.
+    deliveries: u64,
     /// The leader has granted a lease without the announcement that precedes it in every supported release.
     is_leader_too_old: bool,
 }
@@ -96,7 +101,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
 
     /// Keeps a link to the current leader until the process ends.
     pub(crate) async fn run(&self) {
-        let mut touches = Touches::default();
+        let (mut touches, mut commits) = (Touches::default(), Commits::default());
         let (mut logged_refusal, mut logged_old_leader) = (None, None);
         let mut metrics = self.core.watch_server();
         while !self.core.is_stopping() && self.core.member.takes_part() {
@@ -109,7 +114,12 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             match self.open_link(leader, address).await {
                 Ok(stream) => {
                     logged_refusal = None;
-                    let in_flight = self.drive_link(leader, stream, touches).await;
+                    let (announced, outgoing) = (Latest::default(), stream.outgoing.clone());
+                    let in_flight = tokio::select! {
+                        biased;
+                        in_flight = self.drive_link(leader, stream, touches, &announced) => in_flight,
+                        never = commits.follow(&self.core, leader, &announced, outgoing) => match never {},
+                    };
                     self.core.proposals.link_lost();
                     touches = in_flight.touches;
                     touches.on_link_lost();
@@ -159,7 +169,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 deliveries: core.replica.observer().deliveries(),
             });
             // The writers of a leader wait for its own work anyway.
-            let may_ask = !core.raft.is_leader() && self.leader_knows_strain();
+            let may_ask = !core.raft.is_leader() && self.leader_knows_all_frames();
             let is_behind = may_ask && matches!(step, Step::SlowWriters | Step::ShedWatchers);
             if self.is_behind.swap(is_behind, Relaxed) || is_behind {
                 self.pace_due.notify_one();
@@ -175,13 +185,13 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     }
 
     // For 0.6.0: its leader closes the link after a frame that it does not know.
-    fn leader_knows_strain(&self) -> bool {
+    fn leader_knows_all_frames(&self) -> bool {
         self.core.replica.summary().apply_level >= KEY_LEVEL
     }
 
     fn space_report(&self) -> ToLeader {
         let room = self.space.room();
-        ToLeader::Space(if self.leader_knows_strain() { room } else { room.min(Room::Low) })
+        ToLeader::Space(if self.leader_knows_all_frames() { room } else { room.min(Room::Low) })
     }
 
     fn leader_address(&self) -> Option<(MemberId, PeerNode)> {
@@ -218,12 +228,19 @@ impl<R: AsyncRuntime> LeaderLink<R> {
     }
 
     /// Sends and receives on a link until it closes or another member leads.
-    async fn drive_link(&self, leader: MemberId, stream: FrameStream, touches: Touches) -> InFlight {
+    async fn drive_link(
+        &self,
+        leader: MemberId,
+        stream: FrameStream,
+        touches: Touches,
+        announced: &Latest<Option<RaftLogId>>,
+    ) -> InFlight {
         let FrameStream { outgoing, mut incoming } = stream;
         let mut in_flight = InFlight {
             barriers: OpenBarriers::default(),
             touches,
             leader_applied: 0,
+            deliveries: 0,
             is_leader_too_old: false,
         };
         let mut metrics = self.core.watch_server();
@@ -237,7 +254,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
             let frame = tokio::select! {
                 biased;
                 frame = incoming.recv() => match frame {
-                    Some(frame) => { self.on_leader_message(leader, frame, &mut in_flight); None }
+                    Some(frame) => { self.on_leader_message(leader, frame, &mut in_flight, announced); None }
                     None => return in_flight,
                 },
                 changed = metrics.changed() => {
@@ -247,7 +264,13 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                     }
                     None
                 }
-                () = self.lease_due.notified() => Some(self.lease_request(&mut in_flight)),
+                () = self.lease_due.notified() => {
+                    if self.has_new_events(&mut in_flight) {
+                        // Without this report, events only take longer.
+                        let _ = outgoing.try_send(ToLeader::Watching.encode());
+                    }
+                    Some(self.lease_request(&mut in_flight))
+                }
                 () = self.space.changed() => Some(self.space_report()),
                 () = self.pace_due.notified() => Some(ToLeader::Behind(self.is_behind.load(Relaxed))),
                 seen = self.core.replica.reports().next() => Some(ToLeader::State(seen)),
@@ -280,6 +303,12 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         Some(self.core.raft.as_leader().ok()?.term())
     }
 
+    fn has_new_events(&self, in_flight: &mut InFlight) -> bool {
+        let deliveries = self.core.replica.observer().deliveries();
+        std::mem::replace(&mut in_flight.deliveries, deliveries) < deliveries
+            && self.leader_knows_all_frames()
+    }
+
     fn lease_request(&self, in_flight: &mut InFlight) -> ToLeader {
         let mut touched = Vec::new();
         self.core.replica.observer().drain_touched(&mut touched);
@@ -287,7 +316,13 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         ToLeader::Lease { sent_ms, touched: in_flight.touches.report(sent_ms, touched) }
     }
 
-    fn on_leader_message(&self, leader: MemberId, frame: Bytes, in_flight: &mut InFlight) {
+    fn on_leader_message(
+        &self,
+        leader: MemberId,
+        frame: Bytes,
+        in_flight: &mut InFlight,
+        announced: &Latest<Option<RaftLogId>>,
+    ) {
         match FromLeader::decode(frame) {
             Ok(FromLeader::Resume { next_sequence }) => self.core.proposals.resume(next_sequence),
             Ok(FromLeader::BarrierAt { id, index }) => in_flight.barriers.on_answer(id, index),
@@ -308,6 +343,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
                 in_flight.touches.on_granted(sent_ms);
                 self.serving.extend_lease(sent_ms, in_flight.leader_applied);
             }
+            Ok(FromLeader::Durable { term, index }) => _ = announced.set(Some(log_id(term, index))),
             Ok(FromLeader::Diverged { index }) => self.serving.on_divergence(index),
             Err(error) => tracing::warn!(%error, "ignoring an invalid frame from the leader"),
         }

@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 59] = [
+pub const MUTANTS: [&str; 68] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -93,6 +93,15 @@ pub const MUTANTS: [&str; 59] = [
     "backlog-copied",
     "uncalled-leader-stays",
     "successor-not-called",
+    "announced-before-flush",
+    "committed-before-flush",
+    "learner-commits",
+    "two-of-five-commit",
+    "joint-voters-commit",
+    "sync-ignores-followers",
+    "lease-ignores-followers",
+    "declined-commits",
+    "restart-declines",
 ];
 
 /// Whether this mutant is enabled in this process.

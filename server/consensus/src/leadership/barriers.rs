@@ -1,8 +1,11 @@
 //! Finds the index of a read barrier.
 //!
-//! The commit index covers every acknowledged write if no later leader existed when the `sync` arrived. That is certain
+//! The commit index covers the commits of all leaders if no later leader existed when the `sync` arrived. That is certain
 //! if a quorum had this leader's vote at any time after it. Heartbeats can show this, at the cost of a round trip. A
 //! request that names the vote of its sender shows it for that member, which with three voters completes the quorum.
+//!
+//! A follower can be ahead of the commit index, so a barrier also waits for the [announcements](super::announcements) that
+//! were made before it.
 //!
 //! Nobody knows how long the request was under way. So it proves nothing for a lease or another barrier, and is not recorded.
 
@@ -47,6 +50,23 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// repeated, because the member waits for an answer as long as its link exists. Returns `None` when the term has
     /// ended or the link is closed. The member then asks again over a new link.
     pub(super) async fn barrier_of(
+        &self,
+        term: u64,
+        confirmation: Option<Confirmation>,
+        link: &mpsc::Sender<Bytes>,
+    ) -> Option<u64> {
+        let announced = self.announced_index(term)?;
+        let index = self.leader_index(term, confirmation, link).await?;
+        #[cfg(feature = "fault")]
+        let announced = if is_on("sync-ignores-followers") { 0 } else { announced };
+        if announced <= index {
+            return Some(index);
+        }
+        Some(index.max(self.settled_index(term, announced, link).await?))
+    }
+
+    /// Returns an index that covers every write that a leader has committed before this call.
+    async fn leader_index(
         &self,
         term: u64,
         confirmation: Option<Confirmation>,

@@ -88,6 +88,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             biased;
             ended = self.answer_frames(term, origin, stream, &inbox) => ended,
             ended = self.append_batches(term, origin, &outgoing, &inbox) => ended,
+            ended = self.announce_flushes(term, origin, &outgoing) => ended,
         }
     }
 
@@ -129,9 +130,8 @@ impl<R: AsyncRuntime> Leadership<R> {
             if !leases.is_empty()
                 && let Some(sent_ms) = self.alone_until(term).and_then(|until| leases.grant(until))
             {
-                // With the commit index, an entry that is slow to apply would end the leases of all members.
-                let index = self.core.replica.applied_index();
-                if index > reported_index {
+                let index = self.lease_index(term);
+                if index != reported_index {
                     reported_index = index;
                     send(&stream.outgoing, FromLeader::Applied { index }).await?;
                 }
@@ -166,6 +166,10 @@ impl<R: AsyncRuntime> Leadership<R> {
                         }
                         drop(permit);
                     });
+                }
+                ToLeader::Declined { index, committed } => self.on_decline(term, origin, index, committed),
+                ToLeader::Watching => {
+                    self.core.followers.lock().on_watching(origin.member, R::Instant::now())
                 }
                 ToLeader::State(seen) => self.on_state_report(term, origin.member, seen),
                 ToLeader::Space(room) => self.on_space_report(term, origin.member, room),
@@ -272,7 +276,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 }
 
-async fn send(link: &mpsc::Sender<Bytes>, frame: FromLeader) -> io::Result<()> {
+pub(super) async fn send(link: &mpsc::Sender<Bytes>, frame: FromLeader) -> io::Result<()> {
     let closed = || io::Error::new(io::ErrorKind::ConnectionReset, "the member closed its link");
     link.send(frame.encode()).await.map_err(|_| closed())
 }

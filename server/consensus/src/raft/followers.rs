@@ -12,11 +12,14 @@ use zke_tree::{MemberId, Origin};
 use crate::disk_health::DiskHealth;
 use crate::leader_changes::Motive;
 use crate::raft::round_trip::RoundTrip;
+use crate::runtime::checks::CHECK_INTERVAL_MS_MAX;
 use crate::runtime::clock::to_ms;
 
 /// The time for which a member gets every message at once after it has sent a write or a sync. Its client waits for
 /// that request, and often sends the next one soon.
 const WAITS_AFTER_REQUEST: Duration = Duration::from_millis(100);
+/// The time for which an answer or a report of watchers counts. A member that runs repeats both sooner.
+const RECENT: Duration = Duration::from_millis(2 * CHECK_INTERVAL_MS_MAX);
 
 /// The other members. `I` is a point in time. An entry stays for each member that this process has led.
 pub(crate) struct Followers<I> {
@@ -44,7 +47,12 @@ struct Follower<I> {
     /// When the member last reported a flush that is worth waiting for.
     flushing: Option<I>,
     client_waits_until: Option<I>,
+    watching_until: Option<I>,
     paused_until: Option<I>,
+    /// Whether the next commit waits for the next entry.
+    is_batched: bool,
+    /// The last index that was announced to the member, unless it has declined that.
+    announced: Option<u64>,
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Followers<I> {
@@ -60,7 +68,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
 
     /// Forgets the entries that a member has acknowledged, because another leader may have replaced them.
     pub(crate) fn forget_entries(&mut self, member: MemberId) {
-        self.get(member).acknowledged = None;
+        let follower = self.get(member);
+        (follower.acknowledged, follower.announced) = (None, None);
     }
 
     pub(crate) fn admit(&mut self, member: MemberId, term: u64, incarnation: u64) {
@@ -161,6 +170,37 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
         self.members.get(&member).is_some_and(|follower| follower.client_waits_until > Some(now))
     }
 
+    /// Records that the clients of a member get events.
+    pub(crate) fn on_watching(&mut self, member: MemberId, now: I) {
+        self.get(member).watching_until = Some(now + RECENT);
+    }
+
+    pub(crate) fn set_batched(&mut self, member: MemberId, is_batched: bool) {
+        self.get(member).is_batched = is_batched;
+    }
+
+    /// Whether an announcement is worth its message: it replaces that of a commit, or watchers wait for it. A silent
+    /// member gets none, because it could not decline it.
+    pub(crate) fn wants_announcement(&self, member: MemberId, now: I) -> bool {
+        self.members.get(&member).is_some_and(|follower| {
+            follower.confirmed.is_some_and(|at| now < at + RECENT)
+                && (!follower.is_batched || follower.watching_until > Some(now))
+        })
+    }
+
+    pub(crate) fn set_announced(&mut self, member: MemberId, index: Option<u64>) {
+        self.get(member).announced = index;
+    }
+
+    pub(crate) fn was_announced(&self, member: MemberId, index: u64) -> bool {
+        self.members.get(&member).is_some_and(|follower| follower.announced >= Some(index))
+    }
+
+    /// Whether a member commits the entry at `index` by itself. If that is wrong, the next heartbeat has the commit.
+    pub(crate) fn commits_itself(&self, member: MemberId, index: u64) -> bool {
+        self.was_announced(member, index) && self.members[&member].acknowledged >= Some(index)
+    }
+
     /// Pauses the replication to a member if `committed` was reached without it and without any paused member. The
     /// members that are not paused are therefore a quorum, except for one pause after a change of the voters or the leader.
     /// Returns whether the member is paused.
@@ -183,7 +223,10 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Foll
             disk: DiskHealth::default(),
             flushing: None,
             client_waits_until: None,
+            watching_until: None,
             paused_until: None,
+            is_batched: false,
+            announced: None,
         };
         self.members.entry(member).or_insert(unknown)
     }

@@ -3,12 +3,12 @@
 //! For a single write, openraft sends each member the entry, and then its commit. A message costs more CPU time than
 //! the write itself, and the client waits for only some of them:
 //!
-//! - The commit is sent with the next entry, or after [`PAUSE`].
+//! - The commit is sent with the next entry, or after [`PAUSE`]. A member that commits by itself needs none.
 //! - A member that the quorum did not need gets the next entries after [`PAUSE`], in one message and with one flush.
 //!   The faster members thus form the quorum. If one of them becomes slow, the others are needed again.
 //!
-//! Nothing is delayed after an isolated write. After a member has sent a write or a sync, its messages are not delayed
-//! for 100 ms. Only a pause that has already begun continues.
+//! After an isolated write, only a commit that was announced is delayed. The same holds for 100 ms after a member has sent
+//! a write or a sync. A pause that has already begun continues.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +59,21 @@ enum Next<I> {
 
 impl<S: Stream<Item = Request<R>> + Send + Unpin, R: AsyncRuntime> Pacing<S, R> {
     async fn request(&mut self) -> Option<Request<R>> {
+        // The first request can be a probe, whose answer openraft needs.
+        let is_first = self.taken.is_none();
+        loop {
+            let request = self.next_due().await?;
+            let mut followers = self.followers.lock();
+            followers.set_batched(self.member, !matches!(self.next, Next::AtOnce));
+            let is_known =
+                request.leader_commit.is_some_and(|id| followers.commits_itself(self.member, id.index));
+            if is_first || !request.entries.is_empty() || !is_known {
+                return Some(request);
+            }
+        }
+    }
+
+    async fn next_due(&mut self) -> Option<Request<R>> {
         if let Next::After(end) = self.next {
             R::sleep_until(end).await;
             self.taken = Some(R::Instant::now());
@@ -68,8 +83,8 @@ impl<S: Stream<Item = Request<R>> + Send + Unpin, R: AsyncRuntime> Pacing<S, R> 
         // A request without entries can be dropped, because each later request repeats its commit. The wait counts from
         // the commit, because a slow disk or network makes it arrive long after its entry.
         let end = R::Instant::now() + PAUSE;
-        while !matches!(self.next, Next::AtOnce)
-            && request.entries.is_empty()
+        while request.entries.is_empty()
+            && self.may_wait(&request)
             && self.taken < Some(end)
             && let Ok(Some(later)) = R::timeout_at(end, self.input.next()).await
         {
@@ -78,6 +93,17 @@ impl<S: Stream<Item = Request<R>> + Send + Unpin, R: AsyncRuntime> Pacing<S, R> 
         }
         self.next = if follows_closely { self.after(&request) } else { Next::AtOnce };
         Some(request)
+    }
+
+    /// Whether a commit waits for the next entry. After an announcement, it is needed only if the member's disk is late.
+    fn may_wait(&self, request: &Request<R>) -> bool {
+        let followers = self.followers.lock();
+        match request.leader_commit {
+            Some(id) if followers.was_announced(self.member, id.index) => {
+                !followers.commits_itself(self.member, id.index)
+            }
+            _ => !matches!(self.next, Next::AtOnce),
+        }
     }
 
     /// Records that a request was taken. Returns whether it followed the previous one within [`PAUSE`].
@@ -160,6 +186,15 @@ mod tests {
     fn a_commit_also_waits_if_it_takes_longer_than_the_pause() {
         let sent = sent("e1/0 . c1 e2/1 . c2 e3/2 . c3 .", |followers| followers.on_acknowledged(MEMBER, 4));
         assert_eq!(sent, "e1@0 c1@10 e2@10 e3@20 c3@31");
+    }
+
+    #[test]
+    fn a_member_gets_no_commit_of_an_entry_that_was_announced_and_that_it_has_flushed() {
+        let sent = sent("c1 . e2/1 . c2 . e3/2 . c3 .", |followers| {
+            followers.on_acknowledged(MEMBER, 2);
+            followers.set_announced(MEMBER, Some(3));
+        });
+        assert_eq!(sent, "c1@0 e2@10 e3@30 c3@41");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The messages between a member and its leader on a link.
 //!
-//! They are not part of Raft: proposals, requests for read barriers, and the serving lease.
+//! They are not part of Raft: proposals, announcements of flushes, requests for read barriers, and the serving lease.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use zke_tree::LogIndex;
@@ -38,6 +38,10 @@ pub enum ToLeader {
     Behind(bool),
     /// The digest of the sender's state.
     State(DigestReport),
+    /// The sender commits nothing further on the announcements up to `index`, and has `committed` this far on them.
+    Declined { index: u64, committed: u64 },
+    /// Clients of the sender have got events since its last request for a lease.
+    Watching,
 }
 
 /// What a member reports to its leader, with its number in the frame.
@@ -64,7 +68,7 @@ pub enum FromLeader {
     },
     /// The leader can decode a request for a barrier that names a vote. A member refuses a leader that does not send it.
     TakesVotes,
-    /// The index that the leader has applied. It is part of all later grants on this link.
+    /// The index that the member must apply to keep its lease. It is part of all later grants on this link.
     Applied {
         index: u64,
     },
@@ -74,6 +78,11 @@ pub enum FromLeader {
     /// This member's state after this entry differs from that of a majority.
     Diverged {
         index: LogIndex,
+    },
+    /// The leader has flushed this entry of its term, and forms a quorum with the member.
+    Durable {
+        term: u64,
+        index: u64,
     },
 }
 
@@ -105,6 +114,12 @@ impl ToLeader {
                 out.put_u8(*room as u8);
             }
             ToLeader::Behind(is_behind) => out.put_slice(&[5, (*is_behind).into()]),
+            ToLeader::Declined { index, committed } => {
+                out.put_u8(6);
+                out.put_u64(*index);
+                out.put_u64(*committed);
+            }
+            ToLeader::Watching => out.put_u8(7),
             ToLeader::State(DigestReport { index, apply_level, digest }) => {
                 out.put_u8(4);
                 out.put_u64(index.0);
@@ -141,6 +156,8 @@ impl ToLeader {
                 ToLeader::Space(room.ok_or_else(|| decoder.wrong())?)
             }
             5 => ToLeader::Behind(decoder.bool()?),
+            6 => ToLeader::Declined { index: decoder.u64()?, committed: decoder.u64()? },
+            7 => ToLeader::Watching,
             4 => ToLeader::State(DigestReport {
                 index: LogIndex(decoder.u64()?),
                 apply_level: decoder.u32()?,
@@ -205,6 +222,11 @@ impl FromLeader {
                 out.put_u8(3);
                 out.put_u64(index.0);
             }
+            FromLeader::Durable { term, index } => {
+                out.put_u8(4);
+                out.put_u64(*term);
+                out.put_u64(*index);
+            }
         }
         out.freeze()
     }
@@ -221,6 +243,7 @@ impl FromLeader {
             },
             2 => FromLeader::LeaseGranted { sent_ms: decoder.u64()? },
             3 => FromLeader::Diverged { index: LogIndex(decoder.u64()?) },
+            4 => FromLeader::Durable { term: decoder.u64()?, index: decoder.u64()? },
             _ => return Err(DecodeError { what: WHAT }),
         };
         decoder.end()?;
@@ -248,6 +271,8 @@ mod tests {
             ToLeader::Space(Room::Low),
             ToLeader::Space(Room::None),
             ToLeader::Behind(true),
+            ToLeader::Declined { index: 9, committed: 7 },
+            ToLeader::Watching,
             ToLeader::State(DigestReport { index: LogIndex(512), apply_level: 2, digest: u64::MAX }),
         ];
         for frame in to_leader {
@@ -258,6 +283,7 @@ mod tests {
             FromLeader::BarrierAt { id: 1, index: 2 },
             FromLeader::Applied { index: 2 },
             FromLeader::TakesVotes,
+            FromLeader::Durable { term: 3, index: 9 },
             FromLeader::LeaseGranted { sent_ms: 3 },
             FromLeader::Diverged { index: LogIndex(512) },
         ];

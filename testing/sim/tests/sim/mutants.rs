@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 59] = [
+const FINDS: [Find; 68] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -164,6 +164,31 @@ const FINDS: [Find; 59] = [
     ),
     find_by_script("uncalled-leader-stays", "LIVE", "strain::a_leader_that_takes_no_calls_hands_over"),
     find_by_script("successor-not-called", "LIVE", "strain::a_leader_stays_if_no_voter_takes_new_calls"),
+    find_by_script("announced-before-flush", "DUR", "commits::a_follower_waits_for_both_flushes"),
+    find_by_script("committed-before-flush", "DUR", "commits::a_follower_waits_for_both_flushes"),
+    find_by_script(
+        "learner-commits",
+        "DUR",
+        "commits::a_learner_commits_nothing_even_while_it_gets_its_vote",
+    ),
+    find_by_script("two-of-five-commit", "DUR", "commits::two_of_five_voters_commit_nothing"),
+    find_by_script(
+        "joint-voters-commit",
+        "DUR",
+        "commits::a_learner_commits_nothing_even_while_it_gets_its_vote",
+    ),
+    find_by_script("sync-ignores-followers", "SEQ", "commits::a_sync_covers_the_commit_of_a_follower"),
+    find_by_script(
+        "lease-ignores-followers",
+        "SES",
+        "commits::leases_end_while_only_a_silent_follower_knows_a_commit",
+    ),
+    find_by_script("declined-commits", "SEQ", "commits::a_follower_commits_nothing_that_it_has_declined"),
+    find_by_script(
+        "restart-declines",
+        "SEQ",
+        "commits::a_restarted_follower_cannot_decline_what_it_has_committed",
+    ),
 ];
 
 /// The prefixes of findings before the colon: the checks of the checker, and those of the

@@ -1,6 +1,7 @@
 //! Scenarios for mutants that random runs rarely find. The message of a failure starts with the
 //! name of a check.
 
+mod commits;
 mod old_disks;
 mod stalls;
 mod strain;

@@ -10,7 +10,7 @@ use zke_tree::LogIndex;
 use super::DEADLINE;
 
 /// Begins a sync. The result gets its index.
-fn sync(world: &World, member: usize) -> Arc<OnceLock<LogIndex>> {
+pub(super) fn sync(world: &World, member: usize) -> Arc<OnceLock<LogIndex>> {
     let (member, result) = (world.member(member), Arc::new(OnceLock::new()));
     let answer = result.clone();
     world.spawn(async move {
@@ -27,12 +27,12 @@ async fn write(world: &World, member: usize) -> LogIndex {
     world.member(member).state().read().applied().0
 }
 
-async fn sleep_ms(world: &World, ms: u64) {
+pub(super) async fn sleep_ms(world: &World, ms: u64) {
     world.sleep(Duration::from_millis(ms)).await;
 }
 
 /// Heals the network, and checks the answer to a sync that began after `written`.
-async fn expect_current(world: &World, sync: &OnceLock<LogIndex>, written: LogIndex) {
+pub(super) async fn expect_current(world: &World, sync: &OnceLock<LogIndex>, written: LogIndex) {
     world.heal();
     world.wait_until("the sync is answered", DEADLINE, || sync.get().is_some()).await;
     assert!(sync.get() >= Some(&written), "SEQ: seed {}: {sync:?} is before {written:?}", world.seed());
