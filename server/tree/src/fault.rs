@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 68] = [
+pub const MUTANTS: [&str; 69] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -102,6 +102,7 @@ pub const MUTANTS: [&str; 68] = [
     "lease-ignores-followers",
     "declined-commits",
     "restart-declines",
+    "announced-beside-a-laggard",
 ];
 
 /// Whether this mutant is enabled in this process.

@@ -121,7 +121,8 @@ impl<R: AsyncRuntime> Leadership<R> {
     fn next_announcement(&self, term: u64, origin: Origin, durable: u64) -> u64 {
         // For 0.6.0: it does not know the frame.
         let is_wanted = self.core.followers.lock().wants_announcement(origin.member, R::Instant::now())
-            && self.core.replica.summary().apply_level >= KEY_LEVEL;
+            && self.core.replica.summary().apply_level >= KEY_LEVEL
+            && self.voters_keep_up(term);
         let (durable, committed) = {
             let metrics = self.core.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -136,6 +137,16 @@ impl<R: AsyncRuntime> Leadership<R> {
             (if is_wanted && may_commit { durable.min(last) } else { 0 }, committed.map_or(0, |id| id.index))
         };
         self.in_term(term, |state| state.announcements.announce(origin, durable, committed)).unwrap_or(0)
+    }
+
+    /// Whether each follower could soon commit an announced entry if the other one fails. Until then, reads and backups wait.
+    fn voters_keep_up(&self, term: u64) -> bool {
+        #[cfg(feature = "fault")]
+        if is_on("announced-beside-a-laggard") {
+            return true;
+        }
+        let membership = self.core.raft.server_metrics().borrow_watched().membership_config.clone();
+        self.in_term(term, |state| membership.voter_ids().all(|id| state.sync.keeps_up(id))) == Some(true)
     }
 
     pub(super) fn on_decline(&self, term: u64, origin: Origin, index: u64, committed: u64) {

@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 68] = [
+const FINDS: [Find; 69] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -188,6 +188,11 @@ const FINDS: [Find; 68] = [
         "restart-declines",
         "SEQ",
         "commits::a_restarted_follower_cannot_decline_what_it_has_committed",
+    ),
+    find_by_script(
+        "announced-beside-a-laggard",
+        "QUIET",
+        "commits::a_leader_keeps_serving_if_one_follower_fails_while_the_other_lags",
     ),
 ];
 

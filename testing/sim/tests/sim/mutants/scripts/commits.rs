@@ -14,10 +14,10 @@ use super::syncs::{expect_current, sleep_ms, sync};
 const PATH: &str = "/acknowledged";
 const HANG: Duration = Duration::from_secs(5);
 
-/// Returns the leader, and then the other members. They have the newest apply level, and no write is under way.
+/// Returns the leader, and then the other members. The leader knows that they keep up, and no write is under way.
 async fn start<const N: usize>(world: &World) -> [usize; N] {
     let leader = world.start_with_session(N).await;
-    sleep_ms(world, 500).await;
+    sleep_ms(world, 2_000).await;
     std::array::from_fn(|next| (leader + next) % N)
 }
 
@@ -61,6 +61,7 @@ fn a_write_at_a_follower_takes_one_round_trip_with_three_voters_of_this_release(
         world::run_with(0, options, move |world| async move {
             let leader = world.start_with_session(voters).await;
             world.network().set_distance(leader, Duration::from_millis(40));
+            sleep_ms(&world, 2_000).await;
             for step in 0..10 {
                 sleep_ms(&world, 100).await;
                 let (follower, path) = ((leader + 1) % voters, format!("/{step}"));
@@ -185,6 +186,23 @@ fn reads_and_syncs_continue_while_the_disks_of_both_followers_hang() {
                 assert!(sync.get().is_some() && world.serves(member), "QUIET: member {member}, step {step}");
             }
         }
+    });
+}
+
+#[test]
+fn a_leader_keeps_serving_if_one_follower_fails_while_the_other_lags() {
+    world::run(0, |world| async move {
+        let [leader, failing, lagging] = start(&world).await;
+        world.hang_disk(lagging, 2 * HANG);
+        world.propose_and_wait(leader, create("/missing")).await;
+        sleep_ms(&world, 2_000).await;
+        world.network().cut([(failing, leader)]);
+        write(&world, leader, failing).await;
+        world.end(failing, End::Kill).await;
+        sleep_ms(&world, 2_000).await;
+        let later = sync(&world, leader);
+        sleep_ms(&world, 100).await;
+        assert!(world.serves(leader) && later.get().is_some(), "QUIET: reads or backups have stopped");
     });
 }
 
