@@ -146,7 +146,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             return true;
         }
         let membership = self.core.raft.server_metrics().borrow_watched().membership_config.clone();
-        self.in_term(term, |state| membership.voter_ids().all(|id| state.sync.keeps_up(id))) == Some(true)
+        self.in_term(term, |state| membership.voter_ids().all(|id| !state.sync.lags(id))) == Some(true)
     }
 
     pub(super) fn on_decline(&self, term: u64, origin: Origin, index: u64, committed: u64) {

@@ -42,6 +42,11 @@ impl SyncTracker {
         self.kept_up.get(&member).is_some_and(|samples| *samples > 0)
     }
 
+    /// Whether the last sample has shown that the member is behind or silent. False before the first comparison.
+    pub fn lags(&self, member: u64) -> bool {
+        !self.kept_up.is_empty() && !self.keeps_up(member)
+    }
+
     pub fn in_sync(&self, member: u64) -> bool {
         self.kept_up.get(&member).is_some_and(|samples| *samples >= SAMPLES_IN_SYNC)
     }
