@@ -72,7 +72,7 @@ pub struct Stats {
     pub quota_refused: Counter,
     /// Writes of clients here that were done although they exceeded a quota.
     pub quota_exceeded: Counter,
-    /// Writes over a quota, whether refused or done, for each top node.
+    /// Writes that a hard quota refused, for each top node.
     pub quota_by_namespace: Namespaces<Counter>,
     /// Bytes of each read that clients did here, as ZooKeeper counts them: path, data or names, and Stat.
     pub reads_by_namespace: Namespaces<Amounts>,
