@@ -148,6 +148,11 @@ impl<R: AsyncRuntime> Core<R> {
         is_quorum_of(self.membership().get_joint_config(), members)
     }
 
+    /// The index of the last entry that this member knows to be committed, or 0.
+    pub(crate) fn commit_index(&self) -> u64 {
+        self.raft.metrics().borrow_watched().local_committed.map_or(0, |log_id| log_id.index)
+    }
+
     pub(crate) fn has_uncommitted(&self) -> bool {
         self.first_uncommitted().is_some()
     }

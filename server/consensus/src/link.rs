@@ -164,7 +164,7 @@ impl<R: AsyncRuntime> LeaderLink<R> {
         while !core.is_stopping() {
             let step = pace.next(Sample {
                 now_ms: core.clock.boot_ms(),
-                committed: core.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index),
+                committed: core.commit_index(),
                 applied: core.replica.applied_index(),
                 deliveries: core.replica.observer().deliveries(),
             });

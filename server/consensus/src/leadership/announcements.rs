@@ -189,7 +189,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// Returns the index that a member must apply to keep a lease that is granted now.
     pub(super) fn lease_index(&self, term: u64) -> u64 {
         let applied = self.core.replica.applied_index();
-        let committed = self.core.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index);
+        let committed = self.core.commit_index();
         // With a later index, an entry that is slow to apply would end the leases of all members.
         let is_applying = applied < committed;
         #[cfg(feature = "fault")]

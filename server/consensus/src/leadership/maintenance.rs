@@ -152,8 +152,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     fn sample_sync(&self, term: u64) {
-        let commit_index =
-            self.core.raft.metrics().borrow_watched().local_committed.map_or(0, |log_id| log_id.index);
+        let commit_index = self.core.commit_index();
         let matched = self.core.matched_unless_silent();
         let durable_ms = self.core.flushes.timeouts().durable_ms();
         self.in_term(term, |state| state.sync.sample(commit_index, &matched, durable_ms));
