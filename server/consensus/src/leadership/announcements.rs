@@ -32,17 +32,17 @@ const DECLINE_POLL: Duration = Duration::from_millis(10);
 
 /// The announcements of one term that the leader has not committed. Pure.
 ///
-/// A process cannot answer for an earlier one of its member, so each has a record of its own. A record exists only
-/// until the next commit of the last entry, and each needs the start of a process.
+/// A process cannot answer for an earlier one of its member, so each has a record of its own. That bounds their
+/// number. A record is deleted after the leader has committed its entries.
 #[derive(Default)]
 pub(super) struct Announcements(BTreeMap<Origin, Record>);
 
 #[derive(Default)]
 struct Record {
     announced: u64,
-    /// The process commits nothing further on the announcements up to this index.
+    /// The process has discarded the announcements up to this index.
     declined: u64,
-    /// The last index that it had committed on them.
+    /// The last index that it had committed by itself.
     committed: u64,
 }
 
@@ -72,7 +72,7 @@ impl Announcements {
         }
     }
 
-    /// Returns the highest index that a follower may have committed on the announcements up to `limit`.
+    /// Returns the highest index that a follower may have committed because of the announcements up to `limit`.
     fn reach(&self, limit: u64) -> u64 {
         let reach = |record: &Record| match record.announced.min(limit) {
             announced if announced <= record.declined => announced.min(record.committed),

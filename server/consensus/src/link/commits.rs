@@ -1,8 +1,8 @@
 //! Commits the entries that the leader has announced as durable, as soon as they are durable here too.
 //!
-//! The leader must assume that an announced entry is acknowledged (see `leadership/announcements.rs`). If this disk needs
-//! too long, this member therefore *declines* the announcement: it reports how far it has committed, and commits no more
-//! on it. The entry is then committed by the leader, as with five voters.
+//! The leader must assume that an announced entry is acknowledged (see `leadership/announcements.rs`). So if its own flush
+//! takes too long, this member *declines* the announcement: it discards it, and reports the last index that it has
+//! committed. It then waits for the leader's commit, as with five voters.
 
 use std::convert::Infallible;
 use std::time::Duration;

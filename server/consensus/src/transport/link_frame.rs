@@ -38,7 +38,7 @@ pub enum ToLeader {
     Behind(bool),
     /// The digest of the sender's state.
     State(DigestReport),
-    /// The sender commits nothing further on the announcements up to `index`, and has `committed` this far on them.
+    /// The sender has discarded the announcements up to `index`. `committed` is the last index that it committed by itself.
     Declined { index: u64, committed: u64 },
     /// Clients of the sender have got events since its last request for a lease.
     Watching,
