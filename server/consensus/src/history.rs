@@ -18,10 +18,12 @@ mod dispute;
 mod entries;
 pub(crate) mod frames;
 pub(crate) mod outline;
+mod pending;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -32,6 +34,7 @@ use self::claim::Claim;
 use self::dispute::Dispute;
 use self::entries::Entries;
 use self::outline::{Log, Outline, Sample};
+use self::pending::Pending;
 use crate::member::Member;
 use crate::replica::Replica;
 use crate::runtime::clock::Clock;
@@ -122,20 +125,35 @@ impl History {
     pub(crate) async fn outline(self: &Arc<Self>) -> io::Result<Outline> {
         let outline = |history: &History, entries: &Entries<'_>| {
             let (commands, committed) = history.commands();
+            let samples = history.own_log(entries).samples(committed);
+            // A leader may replace entries meanwhile, and no old command may come before a new sample.
+            let pending = history.pending(entries);
             Outline {
                 incarnation: history.member.origin().incarnation,
                 committed: committed.map(|committed| committed.index),
-                samples: history.own_log(entries).samples(committed),
+                samples,
                 commands,
+                pending,
             }
         };
         self.read(outline).await
     }
 
+    /// The commands after the state, as far as one read reaches. A note is rarely further behind.
+    fn pending(&self, entries: &Entries<'_>) -> Vec<Pending> {
+        let unapplied = self.replica.applied_index() + 1..self.log.last().map_or(0, |last| last.index + 1);
+        let marks: BTreeMap<Origin, u64> = self.replica.summary().marks().collect();
+        let entries = if unapplied.is_empty() { Vec::new() } else { entries.read(unapplied, READ_BYTES_MAX) };
+        let mark = |origin: Origin| marks.get(&origin).copied().unwrap_or(0);
+        Pending::among(entries.into_iter().filter_map(sequences_of), mark)
+    }
+
     /// Whether this member, which leads in `term`, has the history of another member.
     pub(crate) async fn contains(self: &Arc<Self>, term: u64, other: Outline) -> io::Result<bool> {
         let contains = move |history: &History, entries: &Entries<'_>| {
-            history.own_log(entries).contains(term, &other, || history.has_commands(entries, &other))
+            let log = history.own_log(entries);
+            log.contains(term, &other, || history.has_commands(entries, &other))
+                && log.purged.is_none_or(|purged| history.has_pending(purged, &other))
         };
         self.read(contains).await
     }
@@ -177,15 +195,30 @@ impl History {
             if entries.len() as u64 != unapplied.end - unapplied.start {
                 return true;
             }
-            for proposal in entries.into_iter().filter_map(proposal_of) {
-                let end = logged.entry(proposal.origin).or_default();
-                *end = (*end).max(proposal.first_sequence + proposal.commands.len() as u64);
+            for (_, origin, sequences) in entries.into_iter().filter_map(sequences_of) {
+                let end = logged.entry(origin).or_default();
+                *end = (*end).max(sequences.end);
             }
         }
         let applied = self.replica.summary();
         other.commands.iter().all(|(origin, sequence)| {
             applied.has_command(*origin, *sequence) || logged.get(origin).is_some_and(|end| sequence < end)
         })
+    }
+
+    /// Whether the state has the uncommitted commands of an outline that must be in the purged entries.
+    fn has_pending(&self, purged: LogId, other: &Outline) -> bool {
+        #[cfg(feature = "fault")]
+        if zke_tree::fault::is_on("pending-commands-ignored")
+            || zke_tree::fault::is_on("rival-writes-ignored")
+        {
+            return true;
+        }
+        // The log can be purged before a received snapshot is in the state.
+        let (applied, summary) = (self.replica.applied_index(), self.replica.summary());
+        (other.pending.iter())
+            .filter(|command| command.entry.index <= applied && command.is_within(purged, &other.samples))
+            .all(|command| summary.has_command(command.origin, command.sequence))
     }
 
     /// Whether an entry with this id cannot be in one log with the committed ones.
@@ -257,9 +290,12 @@ fn entry_at(log: &LogRoom, index: u64) -> Result<Option<Entry>, StorageError> {
     Ok(log.entries(index..index.saturating_add(1), usize::MAX)?.pop())
 }
 
-fn proposal_of(entry: Entry) -> Option<Proposal> {
+/// Returns the sequence numbers of the commands in an entry, with its id and their origin.
+fn sequences_of(entry: Entry) -> Option<(LogId, Origin, Range<u64>)> {
+    let Payload::Proposal(encoded) = entry.payload else { return None };
     // Apply reports an entry that cannot be decoded.
-    if let Payload::Proposal(encoded) = entry.payload { Proposal::decode(encoded).ok() } else { None }
+    let Proposal { origin, first_sequence, commands, .. } = Proposal::decode(encoded).ok()?;
+    Some((entry.id, origin, first_sequence..first_sequence.saturating_add(commands.len() as u64)))
 }
 
 /// Applies the entries of the log before the index `end`.

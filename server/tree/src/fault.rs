@@ -33,7 +33,7 @@ pub fn damage_at() -> Option<u64> {
 }
 
 /// All mutants. Each name occurs once more in the sources, at the place of the bug.
-pub const MUTANTS: [&str; 69] = [
+pub const MUTANTS: [&str; 70] = [
     "ack-before-fsync",
     "no-directory-sync",
     "unsynced-vote",
@@ -77,6 +77,7 @@ pub const MUTANTS: [&str; 69] = [
     "inherited-commit",
     "later-term-kept",
     "rival-writes-ignored",
+    "pending-commands-ignored",
     "copy-votes",
     "copy-elects-any-log",
     "no-fence",

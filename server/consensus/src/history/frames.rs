@@ -9,7 +9,7 @@
 //!
 //! No candidate has a committed vote.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use openraft::AsyncRuntime;
 use openraft::raft::VoteResponse;
 
@@ -38,8 +38,6 @@ impl Answer {
         let refusal = VoteResponse::<TypeConfig<R>>::new(self.vote, None, false);
         let mut out = BytesMut::from(codec::encode_vote_response(&refusal));
         self.outline.write(&mut out);
-        // For 0.6.0: it sends reports about disks only after this byte.
-        out.put_u8(1);
         out.freeze()
     }
 
@@ -50,9 +48,8 @@ impl Answer {
         if from.is_at_end() {
             return Ok(None);
         }
-        let outline = Outline::read(&mut from)?;
         // Further bytes are ignored, so that a later release can add some.
-        Ok((!from.is_at_end()).then_some(Answer { vote, outline }))
+        Ok(Outline::read(&mut from)?.map(|outline| Answer { vote, outline }))
     }
 }
 
@@ -70,18 +67,31 @@ impl Verdict {
 #[cfg(test)]
 mod tests {
     use openraft_rt_tokio::TokioRuntime as Tokio;
+    use zke_storage::LogId;
+    use zke_tree::{MemberId, Origin};
 
     use super::*;
+    use crate::history::pending::Pending;
 
     #[test]
-    fn an_answer_without_its_outline_or_its_last_byte_is_of_an_old_member() {
+    fn the_length_of_an_answer_shows_whether_its_member_is_too_old() {
         let vote = RaftVote::new_committed(3, 7);
-        let outline =
-            Outline { incarnation: 2, committed: Some(5), samples: Vec::new(), commands: Vec::new() };
+        let origin = Origin { member: MemberId(7), incarnation: 2 };
+        let pending = vec![Pending { entry: LogId { term: 3, index: 6 }, origin, sequence: 9 }];
+        let outline = Outline {
+            incarnation: 2,
+            committed: Some(5),
+            samples: Vec::new(),
+            commands: Vec::new(),
+            pending,
+        };
         let whole = Answer { vote, outline: outline.clone() }.encode::<Tokio>();
         assert_eq!(Answer::decode(whole.clone()).unwrap().unwrap().outline, outline);
+        // For 0.6.0: it sends no list of pending commands.
+        let released = whole.slice(..whole.len() - 44);
+        assert_eq!(Answer::decode(released.clone()).unwrap().unwrap().outline.pending, []);
         let refusal = codec::encode_vote_response(&VoteResponse::<TypeConfig<Tokio>>::new(vote, None, false));
-        for old in [refusal, whole.slice(..whole.len() - 1)] {
+        for old in [refusal, released.slice(..released.len() - 1)] {
             assert!(Answer::decode(old).unwrap().is_none());
         }
     }

@@ -9,6 +9,7 @@ use bytes::{BufMut, BytesMut};
 use zke_storage::{Entry, LogId, Payload};
 use zke_tree::{MemberId, Origin};
 
+use super::pending::Pending;
 use crate::types::codec::{Decoded, Decoder};
 
 /// Maximum number of entries that a search for a proposal reads, and about the maximum of uncommitted samples. Only
@@ -26,6 +27,8 @@ pub(crate) struct Outline {
     pub samples: Vec<Sample>,
     /// The last committed command of each origin. These stand in for entries that either log has purged.
     pub commands: Vec<(Origin, u64)>,
+    /// The same for the uncommitted entries.
+    pub pending: Vec<Pending>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,20 +175,48 @@ impl Outline {
         for (origin, sequence) in &self.commands {
             [origin.member.0, origin.incarnation, *sequence].into_iter().for_each(|field| out.put_u64(field));
         }
+        // For 0.6.0: it sends reports about disks only after this byte.
+        out.put_u8(1);
+        out.put_u32(self.pending.len() as u32);
+        for Pending { entry, origin, sequence } in &self.pending {
+            for field in [entry.term, entry.index, origin.member.0, origin.incarnation, *sequence] {
+                out.put_u64(field);
+            }
+        }
     }
 
-    pub(crate) fn read(from: &mut Decoder) -> Decoded<Outline> {
+    /// Returns `None` for the shorter outline of a member that is too old.
+    pub(crate) fn read(from: &mut Decoder) -> Decoded<Option<Outline>> {
         const SAMPLE_BYTES: usize = 21;
         const COMMAND_BYTES: usize = 24;
+        const PENDING_BYTES: usize = 40;
+        let origin =
+            |from: &mut Decoder| Ok(Origin { member: MemberId(from.u64()?), incarnation: from.u64()? });
         let (incarnation, committed) = (from.u64()?, from.bool()?.then_some(from.u64()?));
         let samples = (0..from.count(SAMPLE_BYTES)?).map(|_| {
             let id = LogId { term: from.u64()?, index: from.u64()? };
             Ok(Sample { id, checksum: from.bool()?.then_some(from.u32()?) })
         });
         let samples = samples.collect::<Decoded<_>>()?;
-        let commands = (0..from.count(COMMAND_BYTES)?)
-            .map(|_| Ok((Origin { member: MemberId(from.u64()?), incarnation: from.u64()? }, from.u64()?)));
-        Ok(Outline { incarnation, committed, samples, commands: commands.collect::<Decoded<_>>()? })
+        let commands = (0..from.count(COMMAND_BYTES)?).map(|_| Ok((origin(from)?, from.u64()?)));
+        let commands = commands.collect::<Decoded<_>>()?;
+        if from.is_at_end() {
+            return Ok(None);
+        }
+        from.bool()?;
+        // For 0.6.0: its outline ends here.
+        let pending_count = if from.is_at_end() { 0 } else { from.count(PENDING_BYTES)? };
+        let pending = (0..pending_count).map(|_| {
+            let entry = LogId { term: from.u64()?, index: from.u64()? };
+            Ok(Pending { entry, origin: origin(from)?, sequence: from.u64()? })
+        });
+        Ok(Some(Outline {
+            incarnation,
+            committed,
+            samples,
+            commands,
+            pending: pending.collect::<Decoded<_>>()?,
+        }))
     }
 }
 
@@ -238,7 +269,8 @@ mod tests {
         for (case, member, leader, term, has_commands, expected) in cases {
             let (member, committed) = log(member);
             let (samples, committed) = (member.samples(committed), committed.map(|id| id.index));
-            let outline = Outline { incarnation: 1, committed, samples, commands: Vec::new() };
+            let outline =
+                Outline { incarnation: 1, committed, samples, commands: Vec::new(), pending: Vec::new() };
             assert_eq!(log(leader).0.contains(term, &outline, || has_commands), expected, "{case}");
         }
     }

@@ -64,7 +64,7 @@ impl Find {
 
 /// How each mutant is found. The seed is the first one to try. Mutants that are found by few seeds have only a script,
 /// because they would need another seed after every change in timing.
-const FINDS: [Find; 69] = [
+const FINDS: [Find; 70] = [
     find("ack-before-fsync", "START", 1),
     find("no-directory-sync", "START", 13).and_by("DUR", "segments_of_the_log_survive_a_power_loss"),
     find("unsynced-vote", "ASSERTION", 4).and_by("LIVE", "no_term_has_two_leaders_when_all_lost_their_power"),
@@ -139,6 +139,11 @@ const FINDS: [Find; 69] = [
         "rival-writes-ignored",
         "DUR",
         "old_disks::the_writes_of_a_second_leader_of_a_term_are_kept",
+    ),
+    find_by_script(
+        "pending-commands-ignored",
+        "DUR",
+        "old_disks::the_writes_of_a_term_that_a_later_leader_has_purged_are_kept",
     ),
     find("copy-votes", "DUR", 1).within(Scenario::OldDisks),
     find("copy-elects-any-log", "DUR", 1).within(Scenario::OldDisks),

@@ -191,8 +191,8 @@ fn a_snapshot_replaces_entries_of_a_later_term() {
 }
 
 /// A leader is killed before it has noted its writes. The others are rolled back, use its term again, and purge their logs.
-#[test]
-fn the_writes_of_a_second_leader_of_a_term_are_kept() {
+/// The first leader returns in that term, or in a later one.
+fn return_to_a_purged_term(is_later: bool) {
     for seed in 0..3 {
         world::run_with(seed, with_short_logs(), move |world| async move {
             world.set_segment_bytes(4 << 10);
@@ -212,9 +212,24 @@ fn the_writes_of_a_second_leader_of_a_term_are_kept() {
             world.wait_all_serving(DEADLINE).await;
             outrun(&world, first).await;
             let is_reused = world.member(first).status().term == term;
+            if is_later {
+                // A snapshot that is still due would end in the next term.
+                world.sleep(Duration::from_secs(5)).await;
+                lead(&world, if world.leader() == Some(first) { third } else { first }).await;
+            }
             world.boot(rival).await;
             let is_kept = world.holds_within(DEADLINE, || reports_conflict(&world, rival)).await;
             assert!(is_kept || !is_reused, "DUR: seed {seed}: the returning leader has given up its writes");
         });
     }
+}
+
+#[test]
+fn the_writes_of_a_second_leader_of_a_term_are_kept() {
+    return_to_a_purged_term(false);
+}
+
+#[test]
+fn the_writes_of_a_term_that_a_later_leader_has_purged_are_kept() {
+    return_to_a_purged_term(true);
 }
