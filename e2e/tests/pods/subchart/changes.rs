@@ -189,7 +189,11 @@ fn upgrade_and_move(namespace: &str, tool: Tool, count: usize, values: &str) -> 
     let old_member = scenario.get(&format!("pods/{NAME}-0"))?["spec"].take();
     ensure!(old_member["containers"][0]["image"] == image, "{old_member}");
     tenant.run("zke create /kept data; rm -r shop/charts/zke; mv present shop/charts/zke")?;
-    tool.roll_out(&tenant, &values)?;
+    if tool == Tool::Helm && count > 1 {
+        upgrade_twice_under_load(&tenant, &values)?;
+    } else {
+        tool.roll_out(&tenant, &values)?;
+    }
     let said = tenant.run("zke status; zke get /kept")?;
     ensure!(
         said.matches(env!("CARGO_PKG_VERSION")).count() == count && said.trim().ends_with("data"),
@@ -209,6 +213,21 @@ fn upgrade_and_move(namespace: &str, tool: Tool, count: usize, values: &str) -> 
     moving.expect_moved()?;
     wait_for_output(&tenant, "zke get /kept", "moved")?;
     expect_sealed(&scenario, old_member)
+}
+
+/// Upgrades the release, rolls it back, and upgrades it again.
+fn upgrade_twice_under_load(tenant: &Tenant<'_>, values: &str) -> Result<()> {
+    let (ensemble, begun) = (Ensemble::existing(tenant.scenario, NAME), std::time::Instant::now());
+    let mut writer = ensemble.start_writer("/load")?;
+    writer.wait_for_writes(20)?;
+    Tool::Helm.roll_out(tenant, values)?;
+    tenant.run("helm rollback shop")?;
+    tenant.wait_for_rollout()?;
+    let said = tenant.run("zke status")?;
+    ensure!(said.contains(LATEST.version) && !said.contains(env!("CARGO_PKG_VERSION")), "{said}");
+    writer.wait_for_writes(20)?;
+    Tool::Helm.roll_out(tenant, values)?;
+    writer.report("an upgrade of the chart, rolled back and repeated", begun.elapsed()).map(drop)
 }
 
 /// Expects that a member of an earlier release refuses to start on its old claim.

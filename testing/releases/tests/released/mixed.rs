@@ -1,12 +1,14 @@
 //! Members of a release and of the present version in one ensemble.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use anyhow::{Result, ensure};
 use zke_admin::v1::{StatusRequest, TakeControlRequest, TransferLeadershipRequest};
 use zke_kit::server::{self, Server};
 use zke_releases::{LATEST, RELEASES, history};
-use zke_test_client::raw;
+use zke_test_client::raw::{self, Raw};
 
 use crate::answers::{call, log_in};
 use crate::content::ROOTS;
@@ -23,6 +25,42 @@ fn either_version_leads_hands_over_and_sends_a_snapshot_to_the_other() -> Result
     let (released, present) = (history::programs(LATEST.commit, LATEST.build)?.join("zkd"), present_zkd()?);
     work_together(&released, &present)?;
     work_together(&present, &released)
+}
+
+#[test]
+#[ignore = "needs the Git history: cargo xtask test --only upgrade"]
+fn servers_are_updated_rolled_back_and_updated_again_while_a_session_writes() -> Result<()> {
+    let (released, present) = (history::programs(LATEST.commit, LATEST.build)?.join("zkd"), present_zkd()?);
+    let mut site = Site::configure(&released, 3, "")?;
+    site.launch_empty()?;
+    site.servers.wait_serving()?;
+    let (_, granted) = Raw::connect(site.servers[0].address);
+    let (before, mut written) = (site.tree()?.len(), 0);
+    for program in [&present, &released, &present] {
+        for member in 0..3 {
+            let (other, is_back) = (site.servers[(member + 1) % 3].address, AtomicBool::new(false));
+            let write = || {
+                let mut client = Raw::dial(other);
+                let resumed = client.ask_session(&raw::same_session(&granted));
+                ensure!(resumed.session_id == granted.session_id, "the session has ended");
+                while !is_back.load(Ordering::Relaxed) {
+                    call(&mut client, raw::create(&format!("/write-{written}"), "", 0))?;
+                    written += 1;
+                }
+                Ok(())
+            };
+            thread::scope(|scope| {
+                let (writer, restarting) = (scope.spawn(write), &mut site.servers[member]);
+                restarting.command = server::zkd(program);
+                let restarted = restarting.shut_down().and_then(|()| restarting.start());
+                is_back.store(true, Ordering::Relaxed);
+                restarted.and(writer.join().expect("the writer keeps its connection"))
+            })?;
+        }
+    }
+    let kept = site.tree()?.len() - before;
+    ensure!(written > 0 && kept == written, "{written} writes were acknowledged, and {kept} exist");
+    Ok(())
 }
 
 #[test]
