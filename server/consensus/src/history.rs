@@ -139,7 +139,7 @@ impl History {
         self.read(outline).await
     }
 
-    /// The commands after the state, as far as one read reaches. A note is rarely further behind.
+    /// Returns the first unapplied commands. It reads at most `READ_BYTES_MAX`, because a comparison has a deadline.
     fn pending(&self, entries: &Entries<'_>) -> Vec<Pending> {
         let unapplied = self.replica.applied_index() + 1..self.log.last().map_or(0, |last| last.index + 1);
         let marks: BTreeMap<Origin, u64> = self.replica.summary().marks().collect();

@@ -32,7 +32,7 @@ pub fn damage_at() -> Option<u64> {
     *ASKED.get_or_init(|| env::var("ZKE_DAMAGE_AT").ok().and_then(|index| index.parse().ok()))
 }
 
-/// All mutants. Each name occurs once more in the sources, at the place of the bug.
+/// All mutants. Each name occurs again in the sources, where its bug is.
 pub const MUTANTS: [&str; 70] = [
     "ack-before-fsync",
     "no-directory-sync",

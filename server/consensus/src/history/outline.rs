@@ -27,7 +27,7 @@ pub(crate) struct Outline {
     pub samples: Vec<Sample>,
     /// The last committed command of each origin. These stand in for entries that either log has purged.
     pub commands: Vec<(Origin, u64)>,
-    /// The same for the uncommitted entries.
+    /// The first unapplied command of each origin in each term. These stand in for entries that the leader has purged.
     pub pending: Vec<Pending>,
 }
 
