@@ -12,7 +12,7 @@ use zke_kit::wait::wait_for;
 use super::{Application, PAGE, start_pod};
 
 /// The four-letter words that the manual allows for Solr's status page.
-pub const WORDS: [&str; 5] = ["ruok", "srvr", "mntr", "stat", "conf"];
+pub const WORDS: [&str; 4] = ["ruok", "srvr", "mntr", "conf"];
 
 const GET: &str = "
 import sys
