@@ -49,6 +49,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// its member still runs.
 const RETRY_FIRST: [Duration; 3] =
     [Duration::from_millis(5), Duration::from_millis(20), Duration::from_millis(50)];
+/// The pause before a member with a history conflict is called again. Its refusal costs a TLS handshake, and lasts until
+/// a person acts. Shorter than the time in which a [dispute](crate::history) is forgotten.
+const CONFLICT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Makes one [`PeerClient`] for each other member.
 pub struct Network<R: AsyncRuntime> {
@@ -88,6 +91,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
             purpose: Purpose::Other,
             leader_vote: OnceLock::new(),
             logged_too_old: Once::new(),
+            conflict_seen: Mutex::default(),
             appends: Arc::default(),
             heartbeats: None,
         }
@@ -126,6 +130,8 @@ pub struct PeerClient<R: AsyncRuntime> {
     /// The vote of this member, if it uses this client as a leader.
     leader_vote: OnceLock<RaftVote>,
     logged_too_old: Once,
+    /// When the member last refused a stream because of its history.
+    conflict_seen: Mutex<Option<R::Instant>>,
     /// The append stream, which stays open between requests. openraft uses it for one operation at a time, so the
     /// lock is always free.
     appends: Arc<tokio::sync::Mutex<Option<Idle>>>,
@@ -165,9 +171,13 @@ impl<R: AsyncRuntime> PeerClient<R> {
     }
 
     async fn open(&self, kind: StreamKind) -> io::Result<FrameStream> {
+        if self.conflict_seen.lock().is_some_and(|seen| R::Instant::now() < seen + CONFLICT_INTERVAL) {
+            return Err(Refusal::HistoryConflict.into());
+        }
         let opened = self.addresses.open(self.node.clone(), self.hello(kind)?).await;
         self.unreachable_members.note(self.target, || self.places(), opened.as_ref().err());
         if matches!(opened.as_ref().err().and_then(Refusal::of), Some(Refusal::HistoryConflict)) {
+            *self.conflict_seen.lock() = Some(R::Instant::now());
             self.history.on_dispute();
         }
         if let Err(error) = &opened {

@@ -1,12 +1,13 @@
 //! Two members return to older copies of their disks. The third has the only copy of acknowledged writes, and keeps it as
 //! docs/tasks/lost-writes.md describes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use zke_kit::ports::free_ports;
 use zke_kit::server::{SERVE_LIMIT, Server};
@@ -120,6 +121,32 @@ fn put_back(members: &mut Members, file: &Path) {
     zkd(&["restore", text(file), "--socket", text(&members[1].socket()), "--path", "/lost", "--token", "t"])
         .succeeded_without_artifact();
     assert_eq!(raw::stat_of(client.call(raw::exists("/lost"))).num_children, LOST);
+}
+
+/// The source addresses of the open and the recently closed connections to the quorum port of member 0.
+fn callers(members: &Members) -> BTreeSet<String> {
+    let config = fs::read_to_string(members[0].config()).unwrap();
+    let port: u16 = config.split_once("server.1=").unwrap().1.split(':').nth(1).unwrap().parse().unwrap();
+    let (sockets, port) = (fs::read_to_string("/proc/net/tcp").unwrap(), format!(":{port:04X}"));
+    let caller = |line: &str| {
+        let (called, others): (Vec<_>, Vec<_>) =
+            line.split_whitespace().skip(1).take(2).partition(|end| end.ends_with(&port));
+        called.first().and(others.first()).map(|end| (*end).to_owned())
+    };
+    sockets.lines().filter_map(caller).collect()
+}
+
+#[test]
+#[ignore = "takes several seconds for each kind of conflict"]
+fn the_leader_rarely_calls_a_member_with_a_conflict() {
+    let _turn = turn();
+    let mut members = lose_writes("", |_| {}, shut_down);
+    members[0].launch().unwrap();
+    save(&members);
+    let (begun, before) = (Instant::now(), callers(&members));
+    sleep(Duration::from_secs(4));
+    let calls = callers(&members).difference(&before).count();
+    assert!((1..=4 * begun.elapsed().as_secs() as usize).contains(&calls), "{calls} connections");
 }
 
 #[test]
