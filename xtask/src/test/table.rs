@@ -281,7 +281,8 @@ stages! {
             docs/tasks/network-policies docs/tasks/recover docs/tasks/replace-disk.md docs/tasks/tls.md
             docs/tasks/users.md docs/tasks/volumes",
         ignored: &["e2e::life::", "e2e::certificates::", "e2e::network::", "e2e::security::", "e2e::import::"],
-        work: |run| go::for_tests(run.checkout, run.progress).and_then(|()| run.on_cluster(ENSEMBLES_AT_A_TIME)),
+        // These tests keep writers and restarting members busy. With six, members lose their leases on two slow cores.
+        work: |run| go::for_tests(run.checkout, run.progress).and_then(|()| run.on_cluster(4)),
         ..FULL_CLUSTER
     },
     /// Long: run Flink, Kafka, Solr, Curator and go-zookeeper with their defaults while the ensemble changes.
