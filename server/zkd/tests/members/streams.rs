@@ -1,6 +1,7 @@
 //! The protocol between members, as a caller sees it.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,8 +10,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use zke_consensus::PeerNode;
-use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport};
+use zke_consensus::transport::grpc::{GrpcTransport, Security, SharedTransport, StoreTls};
 use zke_consensus::transport::peer::{Hello, StreamKind, Transport as _};
+use zke_kit::ports::free_ports;
 use zke_tree::MemberId;
 
 use crate::ensemble::Members;
@@ -46,6 +48,22 @@ fn no_answer_of_a_stream_with_one_request_is_lost() {
         }
         assert_eq!(lost, 0, "answers of {CALLS} were lost");
     });
+}
+
+#[tokio::test]
+async fn no_key_is_loaded_to_call_a_member_that_is_down() {
+    let tls = StoreTls {
+        accepting: Box::new(|| panic!("nobody calls")),
+        connecting: Box::new(|| panic!("the key was loaded")),
+        callers: None,
+    };
+    let transport = SharedTransport(GrpcTransport::new(Security::Stores(Arc::new(tls))));
+    let address = format!("127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let peer = PeerNode { name: "server.1".to_owned(), address };
+    for kind in StreamKind::ALL {
+        let failure = transport.open(peer.clone(), Hello { kind, ..probe() }).await.err().unwrap();
+        assert_eq!(failure.kind(), ErrorKind::ConnectionRefused, "{kind:?}");
+    }
 }
 
 #[tokio::test]

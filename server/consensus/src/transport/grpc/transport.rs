@@ -125,6 +125,8 @@ impl GrpcTransport {
     }
 
     /// The TLS settings for a connection to a member, or `None` without TLS.
+    ///
+    /// Checking the key is costly, and a member that is down is called many times a second. So connect first.
     fn target(&self, to: &PeerNode) -> io::Result<Option<Target>> {
         let target = match &self.security {
             Security::Plain | Security::PrivateNetworks => return Ok(None),
@@ -140,8 +142,8 @@ impl GrpcTransport {
 
     /// Opens and keeps a connection. Drops those to former IP addresses of the member.
     async fn dial(&self, route: &Route) -> io::Result<Arc<KeptChannel>> {
-        let (files, target) = (self.public_files()?, self.target(&route.to)?);
         let tcp = connect_socket(route.socket).await?;
+        let (files, target) = (self.public_files()?, self.target(&route.to)?);
         let source = tcp.local_addr()?;
         let channel = match target {
             Some(target) => channel_on(target.secure(tcp).await?).await?,
@@ -275,9 +277,9 @@ impl GrpcTransport {
         hello: &Hello,
         turn: &Semaphore,
     ) -> io::Result<FrameStream> {
+        let tcp = connect_socket(socket).await?;
         let revoked = revoked(self.security.clone(), self.public_files()?);
         let target = self.target(to)?;
-        let tcp = connect_socket(socket).await?;
         direct::probe_when_idle(&tcp)?;
         // Two addresses can lead to the same leader, where a second link would replace the first.
         let _turn = timeout(REDIAL_INTERVAL, turn.acquire()).await;
