@@ -125,8 +125,7 @@ fn put_back(members: &mut Members, file: &Path) {
 
 /// The source addresses of the open and the recently closed connections to the quorum port of member 0.
 fn callers(members: &Members) -> BTreeSet<String> {
-    let config = fs::read_to_string(members[0].config()).unwrap();
-    let port: u16 = config.split_once("server.1=").unwrap().1.split(':').nth(1).unwrap().parse().unwrap();
+    let port = members.peer(0).address.parse::<SocketAddr>().unwrap().port();
     let (sockets, port) = (fs::read_to_string("/proc/net/tcp").unwrap(), format!(":{port:04X}"));
     let caller = |line: &str| {
         let (called, others): (Vec<_>, Vec<_>) =
