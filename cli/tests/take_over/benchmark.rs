@@ -1,7 +1,6 @@
 //! Measures the lag and the pause with a million znodes. See docs/reference/benchmarks.md.
 
 use std::net::SocketAddr;
-use std::ops::ControlFlow::Continue;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -59,9 +58,7 @@ fn lag_and_pause() -> Result<()> {
 
     let ((mut client, granted), begun) = (session(scene.old[0].address), Instant::now());
     client.call(set("/f0", "old")).unwrap();
-    let (code, output) = scene.run(&take_over(""), |_, _| Ok(Continue(())))?;
-    ensure!(code == Some(0), "the take-over failed: {output}");
-    println!("{}", output.lines().find(|line| line.contains("after the stop began")).context("no pause")?);
+    scene.expect(&take_over(""), 0, "has taken over")?;
     scene.new[0].wait_serving()?;
     let mut client = Raw::dial(scene.new[0].address);
     ensure!(client.ask_session(&same_session(&granted)).session_id == granted.session_id);
